@@ -1,7 +1,7 @@
 /**
  * `godwit up`: runs a peer in the foreground, with its control socket and its status endpoint. SIGTERM or SIGINT
  * drains: the peer is no longer ready, takes no new commands, stops, and then closes its connections. Guests keep
- * running under their keepers, unless the host goes down (host-shutdown.ts).
+ * running under their own parent processes (keepers), unless the host goes down (host-shutdown.ts).
  */
 import assert from 'node:assert/strict'
 import { flushCompileCache } from 'node:module'

@@ -10,7 +10,7 @@ import { optional, record, type RecordOf, text } from './shape.ts'
 
 const word = text(256)
 
-/** The parameters of each code. */
+/** The parameters of each cause, keyed by the cause's code. */
 const PARAMETERS = {
   /** The reason needs no advice of its own. `failure` is the code of its error, if it is an error. */
   other: { failure: optional(word) },
@@ -78,7 +78,7 @@ export type CauseCode = keyof typeof PARAMETERS
 export type Cause<C extends CauseCode = CauseCode> = {
   [K in C]: { readonly code: K; readonly host?: string } & RecordOf<(typeof PARAMETERS)[K]>
 }[C]
-/** The codes that need no parameter. */
+/** The cause codes that need no parameter. */
 export type BareCode = { [K in CauseCode]: { code: K } extends Cause<K> ? K : never }[CauseCode]
 
 /** A sentence for people, and its cause for programs. */

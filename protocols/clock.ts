@@ -15,7 +15,10 @@ export type Clock = {
   endingOnBeat?(pauseMs: number): number
 }
 
-/** Returns the pause that periodic work takes on this clock. A clock without a beat leaves the pause as it is. */
+/**
+ * Returns the pause that periodic work takes on this clock. A clock that does not align the wake-ups of such work
+ * (beat.ts) leaves the pause as it is.
+ */
 export const periodicPauseMs = (clock: Clock, pauseMs: number): number =>
   clock.endingOnBeat?.(pauseMs) ?? pauseMs
 

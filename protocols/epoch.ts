@@ -1,8 +1,7 @@
 /**
- * Epochs tell which grant of a VM is the newer one (design.md, section 3).
- *
- * In an epoch `E.s`, `E` is the mesh group's generation and the number of the VM's home site, and `s` is the site
- * group's generation and the number of the placement there. The four numbers are compared from left to right.
+ * Epochs tell which grant (a host's right to run a VM) is the newer one (design.md, section 3). In an epoch `E.s`, `E`
+ * is the mesh group's generation and the number of the VM's home site, and `s` is the site group's generation and the
+ * number of the placement there. The four numbers are compared from left to right.
  * Invariant: no epoch is used twice.
  */
 import { integer, type Shape } from './shape.ts'
@@ -42,7 +41,10 @@ export const nextHome = ([g, home]: Epoch, meshGeneration = 0): Epoch => [
   0,
   1,
 ]
-/** Compares only the home parts (`E`) of two epochs. The result is negative when `a` is older than `b`. */
+/**
+ * Compares only the parts `E` of two ownership epochs `E.s`, which rise when a VM changes its home site. The result is
+ * negative when `a` is older than `b`.
+ */
 export const compareHomes = (a: Epoch, b: Epoch): number => a[0] - b[0] || a[1] - b[1]
 /** Formats an epoch as `E.s`. A generation is shown only if its group was recovered. */
 export const printEpoch = ([g, home, h, placement]: Epoch): string =>

@@ -238,7 +238,7 @@ export type Failure =
   | { code: 'NETWORK_IN_USE'; network: string; vms: string[]; silent: string[] }
   | { code: 'NO_TUNNEL'; host: string }
   | { code: 'NETWORK_SETUP'; program: string; why: string }
-  // VMs
+  // The failures that concern VMs.
   | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string; causes?: Cause[] }
   | { code: 'BUSY'; vm: string; by: Words; cause?: Cause }
   /**

@@ -23,7 +23,7 @@ const carried = codec(
   DETAIL_LENGTH_MAX + 128,
 )
 
-/** The codes that the first release knows. */
+/** The failure codes that Godwit's first release knows. */
 const FIRST_CODES: ReadonlySet<Code> = new Set<Code>([
   ...(['FRAME_INVALID', 'FRAME_TOO_LARGE', 'PEER_UNREACHABLE', 'PEER_BUSY', 'TIMEOUT', 'USAGE'] as const),
   ...(['CONFIG_INVALID', 'SPEC_INVALID', 'NOT_FOUND', 'AMBIGUOUS', 'NAME_TAKEN', 'UNSUPPORTED'] as const),
@@ -48,7 +48,7 @@ const FIRST_CODES: ReadonlySet<Code> = new Set<Code>([
 /** Converts a failure into a form that the first release understands. */
 function plain(failure: Failure): Failure {
   if (FIRST_CODES.has(failure.code)) return spelled(failure)
-  // Other codes become USAGE, whose text the first release prints unchanged.
+  // Codes that the first release does not know become USAGE, whose text that release prints unchanged.
   const why = describeFailure(failure)
   const next = nextStep(failure)
   return { code: 'USAGE', why: why.slice(0, SENTENCE_LENGTH_MAX), ...(next !== undefined && { next }) }

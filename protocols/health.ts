@@ -10,7 +10,7 @@ export const HEALTH_STATES = ['unhealthy', 'starting', 'healthy', 'given-up'] as
 
 export type HealthMark = {
   readonly state: (typeof HEALTH_STATES)[number]
-  /** The reason for the state. It names the check, but never quotes a command. */
+  /** The reason for the guest's health state. It names the health check, but never quotes a command. */
   readonly why: string
   /** The number of restarts since the guest was last healthy for a long time. */
   readonly restarts: number

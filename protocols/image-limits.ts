@@ -92,11 +92,17 @@ export const PRUNE_BYTES_PER_SECOND = 64 * 1024 ** 2
 export const PINS_MAX = 4_096
 /** The most images in one request that asks another peer to confirm that it has copies. */
 export const CONFIRM_COPY_IMAGES_MAX = 64
-/** The most peers that are asked to confirm that they have copies. */
+/** The most peers that are asked to confirm that they have copies of images. */
 export const CONFIRM_COPY_PEERS_MAX = 32
-/** The timeout for confirming copies. A peer takes seconds to look up the chunks of a terabyte. */
+/**
+ * The timeout for another peer to confirm that it has copies of images. A peer takes seconds to look up the chunks of a
+ * terabyte.
+ */
 export const CONFIRM_COPY_WAIT_MS = 10_000
-/** How long a peer's confirmation of a copy is trusted, since that peer's disk may fail later. */
+/**
+ * How long a peer's confirmation that it has a copy of an image is trusted. The time is limited because that peer's
+ * disk may fail later.
+ */
 export const CONFIRM_COPY_MS = 300_000
 assert(CONFIRM_COPY_WAIT_MS * 4 <= CONFIRM_COPY_MS)
 /** A host's report of damage names at most this many VMs, as many points, and as many other users of the damaged data. */
@@ -148,7 +154,10 @@ export const MANIFEST_GROUPS_AHEAD = 2
 export const MANIFEST_SLICE_CHUNKS = 8
 /** The most slices (short runs of hashes) of a manifest in one message. */
 export const MANIFEST_SLICES_MAX = SWARM_PART_BYTES / (MANIFEST_SLICE_CHUNKS * 32)
-/** The number of manifest groups that are compared with a source at once. A terabyte takes 16 round trips. */
+/**
+ * The number of a manifest's groups of chunk hashes that are compared with a source at once. An image of a terabyte
+ * takes 16 round trips.
+ */
 export const MANIFEST_CHANGES_AHEAD = 8
 /**
  * A manifest whose differences exceed this size (13 s at 5 Mbit/s) is fetched in groups instead. After an interruption
@@ -304,7 +313,10 @@ export const GATEWAY_SILENCE_MS = 20_000
  * list.
  */
 export const BLOCK_LIST_BLOCKS_MAX = 2 ** 28
-/** The most fingerprints in the sketch of an image. The sketch samples one block in 256 for images of up to 16 GiB. */
+/**
+ * The most block fingerprints in an image's sketch, the sample by which similar images are found. The sketch samples
+ * one block in 256 for images of up to 16 GiB.
+ */
 export const SKETCH_FINGERPRINTS_MAX = 16 * 1024
 /** The most similar images in which one download looks for matching blocks. More images gain almost nothing. */
 export const BASES_MAX = 4
@@ -341,8 +353,8 @@ export const BLOCK_HEARTBEAT_MS = 2_000
  */
 export const BLOCK_ANSWER_MS = 120_000
 /**
- * How long work on blocks keeps a download alive without completing a chunk. It covers making the block lists at both
- * ends, the fingerprints and one batch.
+ * How long the deduplication of 4 KiB blocks keeps a download alive without completing a chunk. It covers making the
+ * block lists at both ends, the blocks' fingerprints and one batch of blocks.
  */
 export const BLOCK_WORK_MS = 300_000
 /** The interval between checks for images without a block list, which holds a fingerprint of each block. */
@@ -351,9 +363,15 @@ export const LISTING_MS = 60_000
 export const LISTING_AGAIN_MS = 3_600_000
 /** A block list is made at this rate of stored bytes. That takes a tenth of one core, and 15 to 32 s for a GiB of content. */
 export const LISTING_BYTES_PER_SECOND = 32 * 1024 ** 2
-/** How long the forecast of a move, or a download for a guest that is off, waits for the block lists of recent images. */
+/**
+ * How long the forecast of a move, or a download for a guest that is off, waits for recent images to get their lists of
+ * block fingerprints.
+ */
 export const LISTING_TIMEOUT_MS = 5_000
-/** The longest that a large download that is not urgent waits for block lists. An idle host lists 10 GiB in this time. */
+/**
+ * The longest that a large download that is not urgent waits for the lists of local images' block fingerprints. An idle
+ * host lists 10 GiB in this time.
+ */
 export const LISTING_TIMEOUT_MS_MAX = 60_000
 /** The fewest chunks that one of several sources is assigned to send as blocks. */
 export const LEND_CHUNKS_MIN = 64

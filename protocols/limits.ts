@@ -52,7 +52,10 @@ export const UNUSED_MS = 150_000
 export const WATCH_MS = 8_000
 /** The interval between probes of a watched site if either of the two sites is metered. */
 export const WATCH_METERED_MS = 45_000
-/** The interval between comparisons of members and digests with a neighbour, while they change. */
+/**
+ * The interval at which a peer compares its membership list and the sites' digests (their reports on VMs and hosts)
+ * with a neighbour, while they change.
+ */
 export const COMPARE_MS = 5_000
 /** Without a command for this long, the leader of the mesh slows its heartbeats down. */
 export const REST_AFTER_MS = 10_000
@@ -233,7 +236,10 @@ export const CANDIDATES_MAX = 64
 export const CANDIDATES_ASKED_MAX = 8
 /** The most earlier generations that a group remembers, one for each recovery. */
 export const LINEAGE_MAX = 16
-/** The most rival generations of a site's group that the mesh remembers. Each results from an operator's mistake. */
+/**
+ * The most rival generations (independent recoveries of the same log) of a site's group that the mesh remembers. Each
+ * results from an operator's mistake.
+ */
 export const RIVALS_MAX = 4
 /** The most logs of other sites that one peer keeps copies of. Their states are in memory. */
 export const COPIES_KEPT_MAX = 32
@@ -291,12 +297,12 @@ export const FOLLOW_FLIGHT_MS = 10_000
 /** The most peers between a follower and a member of the group. */
 export const FOLLOW_HOPS_MAX = 4
 /**
- * A source whose state is older than this has lost contact with the group, and is replaced. The time covers two held
- * requests and their retries.
+ * A peer that serves a group's log to a follower is replaced if its state is older than this, because it has lost
+ * contact with the group. The time covers two long-poll requests and their retries.
  */
 export const FOLLOW_ADRIFT_MS = 15_000
 assert(FOLLOW_ADRIFT_MS >= 2 * FOLLOW_HOLD_MS + 2 * REQUEST_MS)
-/** How long a source may lag behind the newest known index. */
+/** How long the peer from which this peer follows a Raft log may lag behind the newest known log index. */
 export const FOLLOW_BEHIND_MS = 10_000
 /** The interval at which a follower searches for a nearer source. */
 export const FOLLOW_LOOK_MS = 30_000
@@ -575,7 +581,7 @@ export const REVISION_BYTES_MAX = 8 * 1024 ** 2
 
 /** The most snapshots of one VM. They are listed as one tree. */
 export const SNAPSHOTS_MAX = 256
-/** The most VMs that share one snapshot. Each VM is held until the slowest VM is held too. */
+/** The most VMs whose snapshots are taken at one moment. Each VM stays paused until the slowest VM is paused too. */
 export const SNAPSHOT_VMS_MAX = 16
 /** The most ancestors that a recovery point names. If all of them are deleted, the point is shown without a parent. */
 export const POINT_LINEAGE_MAX = 8
@@ -627,8 +633,8 @@ export const LEASE_RENEW_MS = 1_000
  */
 export const LEASE_MS = 8_000
 /**
- * Without a confirmed lease renewal for this long the host disarms the VM. The rest of the lease is for an election and
- * a commit.
+ * Without a confirmed lease renewal for this long, the host turns off the VM's automatic takeover by its standby. The
+ * rest of the lease is for an election and a commit.
  */
 export const LEASE_DISARM_MS = 4_000
 assert(LEASE_DISARM_MS + PROPOSE_MS < LEASE_MS)
@@ -639,8 +645,8 @@ assert(LEASE_DISARM_MS + PROPOSE_MS < LEASE_MS)
 export const TAKE_MS = 11_000
 assert(TAKE_MS / 1.1 >= LEASE_MS / 0.9 + 1_000)
 /**
- * For how long the site's group must have had a leader before a takeover, so that a host that returns with the majority
- * can disarm first.
+ * For how long the site's group must have had a leader before a standby takes a VM over, so that a host that returns
+ * with the majority can switch off the VM's automatic failover first.
  */
 export const TAKE_LED_MS = 3_000
 /**
@@ -789,7 +795,10 @@ export const SITE_LINKS_MAX = 8
 export const IDLE_LINKS_SITES_MAX = 64
 /** The interval between requests for digests that are overdue, which a peer missed while it was stopped or cut off. */
 export const MISSED_DIGESTS_MS = 15_000
-/** The most missed digests in one answer. For sites with one host they take 40 KB, or 0.1 s at 5 Mbit/s. */
+/**
+ * The most missed digests (the summaries that sites publish) in one answer. For sites with one host they take 40 KB, or
+ * 0.1 s at 5 Mbit/s.
+ */
 export const MISSED_DIGESTS_MAX = 128
 /** The number of days for which a peer publishes how full its disk was. */
 export const TREND_DAYS = 15

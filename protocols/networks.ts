@@ -19,7 +19,10 @@ export const portNumber = integer(1, 65_535)
  */
 export const serial = integer(1, 2 ** 32)
 
-/** An address as its holder keeps it. `network` is an id, because a later network may have the same `name`. */
+/**
+ * An issued IP address as the VM that holds it records it. `network` is an id, because a later network may have the
+ * same `name`.
+ */
 export const issuedAddress = record({ network: ulid, name, address: ipv4, serial })
 export type IssuedAddress = Of<typeof issuedAddress>
 export const issuedAddresses = list(issuedAddress, ADDRESSES_OF_VM_MAX)

@@ -42,7 +42,10 @@ const spec = text(SPEC_BYTES_MAX)
  */
 const lineage = list(ulid, POINT_LINEAGE_MAX)
 
-/** The deltas that lead from the point `after` to a later one. A disk without a delta has its image in the later point. */
+/**
+ * The disk deltas that lead from the recovery point `after` to a later one. A disk without a delta has its image in the
+ * later point.
+ */
 export const step = record({
   after: ulid,
   deltas: list(
@@ -60,18 +63,21 @@ export const point = record({
   epoch,
   number: integer(0, 2 ** 48),
   atMs: integer(0, 2 ** 48),
-  /** Why the point was made, for display. It is a text, so that later versions may add causes to those of `Cause`. */
+  /**
+   * Why the recovery point was made, for display. It is a text, so that later versions may add causes to those of
+   * `Cause`.
+   */
   cause: text(32),
   /** The name of the snapshot. A recovery point is a snapshot if it has this field. */
   snapshot: optional(matching(SNAPSHOT_NAME, 'the name of a snapshot')),
   description: optional(text(POINT_DESCRIPTION_MAX)),
   lineage,
-  /** The guest's state when the point was made. With `running` the disks are only crash-consistent. */
+  /** The guest's state when the recovery point was made. With `running` the disks are only crash-consistent. */
   guest: oneOf('off', 'running', 'frozen'),
   spec,
   disks: diskState,
   ...ATTACHMENTS,
-  /** The hypervisor that ran the guest, if the point includes the guest's memory. */
+  /** The hypervisor that ran the guest, if the recovery point includes the guest's memory. */
   engine: optional(engine),
   /** The VM's network addresses, which it keeps when it is recovered from a lost site. */
   addresses: optional(issuedAddresses),
@@ -83,8 +89,8 @@ export const point = record({
    */
   chains: optional(list(list(diskImage, DELTAS_MAX + 1), DISKS_MAX)),
   /**
-   * The deltas since an earlier point. The VM's host keeps them for the holders of replicas, even after the point's
-   * deltas are hashed into whole images.
+   * The disks' deltas since an earlier recovery point. The VM's host keeps them for the holders of replicas, even after
+   * the point's deltas are hashed into whole images.
    */
   step: optional(step),
 })
@@ -130,8 +136,9 @@ const takeover = record({
 })
 
 /**
- * Says in a VM's record and grant that its disks are to be made from a recovery point. Disks that were made for another
- * `id` are stale, also when they were made from the same images. A move to another host removes the origin.
+ * Says in a VM's record in the log, and in the grant that lets its host run it, that its disks are to be made from a
+ * recovery point. Disks that were made for another `id` are stale, also when they were made from the same images. A
+ * move to another host removes the origin.
  */
 export const origin = record({
   id: ulid,
@@ -140,8 +147,8 @@ export const origin = record({
   /** The VM's previous epoch and spec, for the recovery point that is made from its replaced disks. */
   replaced: optional(record({ epoch, spec })),
   /**
-   * Whether the disks are the synchronous copy with this `id`, which has newer data than the point that it was made
-   * from.
+   * Whether the disks are the synchronous copy with this `id`, which has newer data than the recovery point that it was
+   * made from.
    */
   isCopy: since(PAIRS, optional(boolean)),
   /** The details of the takeover, if the VM was taken over from a lost host. */

@@ -14,7 +14,7 @@ type Counter = Of<typeof counter>
 export const recordVersion = list(counter, RECORD_COUNTERS_MAX)
 export type RecordVersion = Counter[]
 
-/** Returns the version after one more change of each of these parts. */
+/** Returns the version of a VM's record after one more change of each of the record's `parts`. */
 export function raiseVersion(
   version: RecordVersion,
   parts: readonly string[],
@@ -27,7 +27,10 @@ export function raiseVersion(
   return joinVersions(version, raised)
 }
 
-/** Returns the version that has the changes of both. Beyond the limit, it forgets those of the oldest generations. */
+/**
+ * Returns the version vector of a VM's record that has the changes of both vectors. Beyond RECORD_COUNTERS_MAX
+ * counters, it forgets those of the log's oldest generations.
+ */
 export function joinVersions(a: RecordVersion, b: RecordVersion): RecordVersion {
   const ascending = [...a, ...b].sort((x, y) => x.changes - y.changes)
   const highest = new Map(ascending.map((each) => [`${each.generation} ${each.part}`, each]))
@@ -36,7 +39,7 @@ export function joinVersions(a: RecordVersion, b: RecordVersion): RecordVersion 
     .slice(0, RECORD_COUNTERS_MAX)
 }
 
-/** Returns the parts in which `version` has changes that `other` lacks. */
+/** Returns the parts of a VM's record in which the version vector `version` has changes that `other` lacks. */
 export const partsAhead = (version: RecordVersion = [], other: RecordVersion = []): Set<string> =>
   new Set(
     joinVersions(version, other).flatMap((each) => (each.changes > changesIn(other, each) ? each.part : [])),

@@ -30,7 +30,7 @@ export const PURPOSE_ROWS = {
   images: { label: 'images', protocols: godwit('swarm', 'holdings') },
   commands: { label: 'commands', protocols: godwit('ask', 'guest') },
   relaying: { label: 'relaying', protocols: ['/libp2p/circuit/'] },
-  // This purpose also counts handshakes, and every protocol that no row lists.
+  // The traffic counted as `connections` also includes handshakes, and every protocol that no row of this table lists.
   connections: { label: 'connections', protocols: godwit('join', 'reach', 'bulk') },
   // This purpose also counts WireGuard's UDP packets, which do not pass through the peer's process.
   networks: { label: 'networks', protocols: godwit('tunnel', 'packets') },

@@ -150,8 +150,8 @@ export type Channel = {
    */
   countAs?(purpose: Purpose): void
   /**
-   * Turns off delay-based pacing of bulk data to the peer while this channel is open. Caps still apply, and queues stay
-   * bounded.
+   * Turns off delay-based pacing of bulk data to the peer while this channel is open. Bandwidth limits still apply, and
+   * queues stay bounded.
    */
   stopPacing?(): void
   /** Bytes on the wire, with framing, without encryption and TCP. */

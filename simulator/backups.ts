@@ -67,7 +67,7 @@ export class SimBackups implements Backups {
       const imagesOf = ({ images }: Backup) => images.map(({ image }) => imageIn(repository, image))
       const bytes = bytesOf(new Map(backups.flatMap(imagesOf).flatMap((each) => [...(each?.frames ?? [])])))
       task.count?.(bytes)
-      // Another host may have pruned a backup meanwhile.
+      // A backup counts as faulty only if its record still exists, because another host may have pruned it meanwhile.
       const faulty = backups.filter(
         (each) => repository.records.has(nameOf(each)) && imagesOf(each).includes(undefined),
       )

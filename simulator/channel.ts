@@ -12,7 +12,7 @@ const WINDOW_BYTES = 4 * FRAME_BYTES_MAX
 /** Length prefix of a frame. */
 const PREFIX_BYTES = 4
 
-/** The rate limits of one end, on its own clock. */
+/** The rate limits of one end of a channel, on that end's own clock. */
 export type Caps = {
   readonly up: () => readonly Bucket[]
   readonly down: () => readonly Bucket[]

@@ -9,7 +9,7 @@ import { Lookups } from './lookups.ts'
 import type { SimNetwork } from './network.ts'
 import type { SimTransport } from './transport.ts'
 
-/** How long records name a dead provider. */
+/** How long the DHT's provider records still name a dead provider. */
 const STALE_MS = 60_000
 
 export class SimDirectory implements Directory {
@@ -45,7 +45,7 @@ export class SimDirectory implements Directory {
   }
 }
 
-/** All records of a network, by key and provider, with their times. */
+/** All DHT provider records of a simulated network, by key and provider, with their times. */
 export class Records {
   readonly lookups: Lookups
   readonly #network: SimNetwork
@@ -60,7 +60,8 @@ export class Records {
     let providers = this.#keys.get(key)
     if (providers === undefined) this.#keys.set(key, (providers = new Map()))
     const known = providers.get(peer)
-    // A new record becomes visible only after the provider has looked up the peers that are to hold it.
+    // A new provider record becomes visible in the DHT only after the provider has looked up the peers that are to hold
+    // it.
     const fromMs = known?.fromMs ?? this.#network.world.nowMs + this.lookups.wholeMs(peer, key)
     providers.set(peer, { fromMs, goneMs: undefined })
   }

@@ -44,15 +44,15 @@ import { unknownFolderFailure } from '../node/vm/disks-folder.ts'
 
 /** The time to create an overlay or rename a folder. */
 const CHANGE_MS = 8
-/** The time per chunk to materialise a base. */
+/** The time per chunk to write a disk's base file. */
 const CHUNK_MS = 0.05
 
 export type Disk = {
   readonly base: Manifest
   readonly bytes: number
-  /** The chunks of the base. Like a base file, they stay when the chunk store drops them. */
+  /** The chunks of the simulated disk's base image. Like a real backing file, they stay when the chunk store drops them. */
   readonly frames: ReadonlyMap<ChunkId, Uint8Array | undefined>
-  /** The base's content of the chunk to which guests write their counter. */
+  /** The chunk to which simulated guests write their counter, as it is in the disk's base image. */
   readonly counter: Uint8Array | undefined
   /** The chunks written since the disk was made, by index. */
   readonly written: Map<number, Uint8Array>
@@ -61,9 +61,12 @@ export type Disk = {
   /** The id of the newest renewal, a request to replace disks, that was applied to the VM. */
   readonly renewal?: string | undefined
   label?: DiskLabel | undefined
-  /** The image of the disk's content at its last merge. The disk needs this image instead of `base`. */
+  /**
+   * The image of the disk's content when its overlay was last merged into its backing file. The disk needs this image
+   * instead of `base`.
+   */
   merged?: ImageId
-  /** When a merge last looked at this disk. */
+  /** When this disk was last considered for a merge of its overlay into its backing file. */
   mergedMs?: number
   /**
    * The last scheduled recovery point of the disk's running guest, with the chunks written by then. `merged` is the
@@ -135,11 +138,11 @@ type Shelf = Folder & {
   isFull: boolean
   /** The failure of writes while the file system is read-only. No disk can then be made or written. */
   readOnly?: Failure | undefined
-  /** The interval at which a disk's new writes are merged into its base. */
+  /** The interval at which a disk's new writes are merged into its backing file. */
   mergeMs: number
   /** How many disks of VMs, and of synchronous copies, have been merged. */
   readonly merges: { vms: number; copies: number }
-  /** Returns the disks of the synchronous copies that may be merged now (pairing.ts). */
+  /** Returns the disks of the synchronous copies whose writes may be merged into their base files now (pairing.ts). */
   copies: () => Disk[]
   /** The name of the host's only pool, if it has a pool. */
   pool: string | undefined
@@ -198,7 +201,7 @@ export class SimDisks implements Disks {
     }
   }
 
-  /** The state that outlives the peer. */
+  /** The state of the simulated disks, which outlives the peer's process. */
   get shelf(): Shelf {
     return this.#shelf
   }
@@ -605,8 +608,8 @@ export class SimDisks implements Disks {
   }
 
   /**
-   * Returns the content written to a chunk. For the chunk with the guest's counter, it falls back to the base's
-   * content.
+   * Returns the content written to a chunk. For the chunk in which the simulated guest keeps its counter, it falls back
+   * to the content of the disk's base image.
    */
   readChunk(vm: VmId, index: number): Uint8Array | undefined {
     const disk = this.#counting(vm)

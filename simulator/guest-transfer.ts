@@ -54,8 +54,8 @@ const encode = (message: Message): Uint8Array => Buffer.from(JSON.stringify(mess
 const decode = (frame: Uint8Array): Message => JSON.parse(Buffer.from(frame).toString()) as Message
 
 /**
- * The disk writes that a guest made after its last capture, by move id. They are applied when the guest's count
- * arrives. Like the memory, they use no bandwidth.
+ * The disk writes that a guest made after its disks were last captured, by move id. They are applied when the guest's
+ * counter, which stands for its memory, arrives at the destination. Like the memory, they use no bandwidth.
  */
 const IN_FLIGHT = new WeakMap<World, Map<string, LateWrites>>()
 

@@ -16,7 +16,10 @@ import {
 import { random } from './random.ts'
 
 const MAGIC = 'GODWITCT'
-/** The counter has a chunk of its own, so that a guest that only counts changes one chunk. */
+/**
+ * The counter that a simulated guest writes to its disk has a chunk of its own, so that a guest that only counts
+ * changes one chunk.
+ */
 export const COUNTER_CHUNK = 1
 
 export type SimGuestImage = {
@@ -78,7 +81,10 @@ export function countOf(content: Uint8Array | undefined): number {
   return buffer.toString('latin1', 0, MAGIC.length) === MAGIC ? buffer.readUInt32LE(MAGIC.length) : 0
 }
 
-/** One run of a guest, given as its counts at boot and at the end. `to` is known once the run has ended. */
+/**
+ * One run of a guest, given as the values of its on-disk counter at boot and at the end. `to` is known once the run has
+ * ended.
+ */
 export type Session = { readonly from: number; to: number; off: boolean }
 
 /**

@@ -247,7 +247,10 @@ export class SimHost {
     this.store = new SimStore(this.#world, this.terms.name, withChanges(known, found))
   }
 
-  /** kill -9 of the peer. Its guests continue under their keepers, and what was written stays. */
+  /**
+   * Simulates kill -9 of the peer. Its guests continue under their own parent processes (the keepers), and what was
+   * written stays.
+   */
   kill(): void {
     if (this.node === undefined) return
     this.#world.record(`host ${this.terms.name}: its peer is killed`)

@@ -73,12 +73,12 @@ type Guest = {
   arrived: string | undefined
   /** The time at which the guest has booted and begins to increment its counter. */
   bootedMs: number
-  /** The count that was on the guest's disk when the guest booted. */
+  /** The value of the simulated guest's counter that was on its disk when the guest booted. */
   base: number
   hangs: boolean
   /** The time since which the guest has been paused. */
   pausedMs: number | undefined
-  /** The reason why the guest is paused, or was paused before a move held it. */
+  /** The reason why the guest is paused, or was already paused before a move stopped it for the cutover. */
   paused: KeptPause | undefined
   /**
    * The causes, other than a pause, that have stopped the guest since `stalledMs`: a synchronous copy that accepts no
@@ -435,7 +435,7 @@ export class SimHypervisor implements Guests {
 
   /**
    * Stops the guest's CPUs for its move.
-   * @returns The guest's count, or undefined if the guest is not running.
+   * @returns The value of the simulated guest's counter, or undefined if the guest is not running.
    */
   hold(vm: VmId): number | undefined {
     const guest = this.#host.guests.get(vm)
@@ -448,8 +448,8 @@ export class SimHypervisor implements Guests {
   }
 
   /**
-   * Ends a transfer at the source. With `isHeld`, the guest stays held because the destination has it too. Otherwise
-   * the guest returns to its earlier state.
+   * Ends a live migration at the source. With `isHeld`, the guest stays paused with its memory because the destination
+   * has it too. Otherwise the guest returns to its earlier state.
    */
   settle(vm: VmId, isHeld: boolean): void {
     const guest = this.#host.guests.get(vm)
@@ -629,7 +629,7 @@ export class SimHypervisor implements Guests {
     for (const run of [...this.#host.onEnd, ...guest.onEnd]) run(vm, why)
   }
 
-  /** Writes the guest's final count to its disk and its serial log. */
+  /** Writes the final value of the simulated guest's counter to its disk and its serial log. */
   #stopCounting(guest: Guest, off: boolean): void {
     const { vm } = guest.machine
     const count = this.#count(guest)
@@ -638,7 +638,7 @@ export class SimHypervisor implements Guests {
     this.#flush(guest)
   }
 
-  /** Writes the guest's current count to its disk, so that the disk matches the serial log. */
+  /** Writes the current value of the simulated guest's counter to its disk, so that the disk matches the serial log. */
   #flush(guest: Guest): void {
     const { vm } = guest.machine
     const count = this.#count(guest)

@@ -1,4 +1,7 @@
-/** The types that all kinds of simulation share, such as whole peers, the chain, and the Raft cores alone. */
+/**
+ * The types that all kinds of simulation share, such as the simulations of whole peers, of a chain of retail shops, and
+ * of the Raft cores alone.
+ */
 
 /** The seeds to run. */
 export type Range = {

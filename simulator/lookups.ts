@@ -37,7 +37,7 @@ export class Lookups {
   }
 
   /**
-   * Simulates a lookup.
+   * Simulates a DHT lookup.
    * @param enough An answer from any of these peers ends the lookup.
    * @returns The lookup's duration.
    */

@@ -35,8 +35,8 @@ type Held = Pick<Copy, 'id' | 'point' | 'vm'> & {
   whole: Disk[]
   variables?: Uint8Array
   /**
-   * The disks that receive writes while the standby copy is open. They replace the consistent disks `whole` when the
-   * session is settled.
+   * The disks that receive writes while the standby copy is open. They replace the consistent disks `whole` once the
+   * standby knows that the session has caught up.
    */
   open: { readonly session: string; readonly disks: Disk[] } | undefined
 }
@@ -51,9 +51,9 @@ type Tie = {
 }
 
 export class SimPairing {
-  /** If set, the copies on this host accept no writes, and no new copy can be made. */
+  /** If set, the standby copies of VMs' disks on this host accept no writes, and no new copy can be made. */
   isFull = false
-  /** If set, the host is suspended and its copies do not answer. */
+  /** If set, the host is suspended and the synchronous copies on it do not answer. */
   isAsleep = false
   /** The ids of the copies that have become the disks of a VM. */
   readonly promoted = new Set<string>()
@@ -78,7 +78,8 @@ export class SimPairing {
     this.#host = host
     this.#lan = lan
     lan.hosts.set(host.terms.id, this)
-    // A copy that catches up is not merged, because it keeps its last whole content beside the new writes.
+    // A synchronous copy that is catching up does not get its writes merged into its base, because it keeps its last
+    // consistent content beside the new writes.
     host.disks.shelf.copies = () =>
       [...this.#copies.values()].flatMap(({ open, whole }) => (open && open.disks !== whole ? [] : whole))
     host.hypervisor.host.mirror = (vm) => this.#mirror(vm)
@@ -204,8 +205,8 @@ export class SimPairing {
   }
 
   /**
-   * Passes a guest's writes to its copy. If the copy cannot take them, the guest stalls until the next `#write` or
-   * `unpair`.
+   * Passes a guest's writes to its synchronous copy. If the copy cannot take them, the guest stalls until the next
+   * `#write` or `unpair`.
    */
   #mirror(vm: VmId): void {
     const tie = this.#ties.get(vm)
@@ -225,7 +226,7 @@ export class SimPairing {
     if (target.open.disks === target.whole) target.atMs = Math.round(this.#world.clock().wallMs())
   }
 
-  /** Returns the open copy at an address, or the reason why the copy accepts no writes. */
+  /** Returns the VM's open synchronous copy at an address, or the reason why the copy accepts no writes. */
   #target(vm: VmId, { host, session }: CopyAddress): (Held & { open: object }) | string {
     const there = this.#lan.hosts.get(host)
     if (

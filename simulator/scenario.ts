@@ -63,7 +63,7 @@ export type SeedReport = {
   readonly moments: Readonly<Record<string, number>>
   readonly counts: Readonly<Record<string, number>>
   readonly cpuMs: number
-  /** The newest lines of a seed that failed. */
+  /** The newest lines of the simulation's trace, for a seed that failed. */
   readonly trace: readonly string[]
 }
 

@@ -34,7 +34,7 @@ export class SimStore implements Store {
    */
   readonly #found: readonly Pair[]
   readonly #synced = new Map<string, Uint8Array | undefined>()
-  /** Batches in progress or in the page cache, in order. */
+  /** The store's write batches that are in progress or only in the page cache, in order. */
   #unsynced: (readonly Op[])[] = []
   #waiting: Waiting[] = []
   #busy = false

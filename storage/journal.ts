@@ -52,13 +52,13 @@ export type Journal = {
   page(position: JournalPosition | undefined, done: Done<Uint8Array | undefined>): void
   /** Returns the boot number and length of the current journal, or `undefined` while it cannot be written. */
   head(done: Done<JournalHead | undefined>): void
-  /** Verifies all entries, and returns one result for each start of the peer, oldest first. */
+  /** Verifies all entries of the journal, and returns one result for each start of the peer, oldest first. */
   check(done: Done<JournalCheck[]>): void
 }
 
 export type JournalCheck = {
   readonly boot: number
-  /** The number of entries that match the peer's signature. */
+  /** The number of journal entries that match the peer's signature. */
   readonly entries: number
   /** The first entry that failed the check. Later entries were not checked. */
   readonly bad?: BadEntry
@@ -66,7 +66,7 @@ export type JournalCheck = {
 
 export type BadEntry = {
   readonly index: number
-  /** The entry's time and text, or 0 and an empty string if the entry cannot be read. */
+  /** The time and text of the journal entry that failed its check, or 0 and an empty string if the entry cannot be read. */
   readonly atMs: number
   readonly text: string
   readonly why: string
@@ -91,7 +91,7 @@ export type JournalCopies = {
 export type CopyState = {
   /** The position that the copy has reached. It is absent if there is no copy. */
   readonly position?: JournalPosition | undefined
-  /** The reason why this call quarantined the previous copy, if it did. */
+  /** The reason why this call quarantined the previous copy of the other peer's journal, if it did. */
   readonly replaced?: string
 }
 export type AddedPage = CopyState & { readonly entries: readonly JournalEntry[] }

@@ -86,7 +86,7 @@ export type Salvage = {
   readonly entries: readonly Entry[]
   /** Whether the salvaged Raft log has all of its entries. */
   readonly isWhole: boolean
-  /** The highest term that the log can have had. */
+  /** The highest term that the Raft log can have had before it was damaged. */
   readonly term: number
   /** The highest index that the log can have had, as far as any record tells. */
   readonly lastIndex: number

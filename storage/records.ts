@@ -96,8 +96,8 @@ const grantShape = record(
     /** The host's boot id when the guest was last started. After a reboot of the host, `autostart` applies. */
     boot: text(64, 0),
     /**
-     * The index of the site's log from which this grant was derived. An older state of that log does not change the
-     * grant.
+     * The index of the site's log from which this grant (the host's right to run the VM) was derived. An older state of
+     * that log does not change the grant.
      */
     index: optional(integer(0, 2 ** 52)),
     /** The generation of the site's log to which `index` refers. */
@@ -110,8 +110,8 @@ const grantShape = record(
     /** When and how the guest first ran under this epoch. This is reported to the source of its move. */
     began: optional(began),
     /**
-     * Whether this host has already had the disks of this grant, in which case it never creates them again. Older
-     * releases do not write this field.
+     * Whether this host has already had the disks that this grant (its right to run the VM) names, in which case it
+     * never creates them again. Older releases do not write this field.
      */
     made: optional(boolean),
     origin: optional(origin),
@@ -167,7 +167,10 @@ export const holderPromise = codec('promise', promiseShape)
 const arrivalShape = record({
   vm: vmId,
   m: ulid,
-  /** The guest's power state on arrival, as the source gave it. It is later copied into the grant. */
+  /**
+   * The guest's power state on arrival, as the move's source gave it. It is later copied into the VM's grant, its
+   * permission to run on this host.
+   */
   rest: optional(rest),
   /** The disk images on which a machine was started to receive the guest's memory. They lack the guest's latest writes. */
   readied: optional(list(imageId, DISKS_MAX)),
@@ -270,7 +273,10 @@ export const publication = codec('publication', publicationShape)
 const POSITION = { id: ulid, incarnation: integer(1, 2 ** 40), counter: integer(1, 2 ** 52) }
 const positionShape = record(POSITION)
 export type Position = Of<typeof positionShape>
-/** Validates the id, incarnation and counter that are stored in the mark outside the data folder. */
+/**
+ * Validates the id, incarnation and counter in the mark, the file outside the data folder that reveals a restored or
+ * copied folder.
+ */
 export const position: (value: unknown, at: string) => Position = positionShape
 
 /** The identifiers of the machine and the disk that hold the data folder. An empty string means that a value is unknown. */
@@ -297,7 +303,10 @@ export const bindingOp = (binding: Binding): Op => ({
   value: bindingRecord.encode(binding),
 })
 
-/** Returns the data folder's binding record, or `undefined` if it has none. */
+/**
+ * Returns the data folder's binding record, which is compared with a file outside the folder to detect a restored or
+ * copied folder. Returns `undefined` if the folder has no such record.
+ */
 export function bindingIn(store: Pick<Store, 'recovered'>): Binding | undefined {
   const [found] = store.recovered(BINDING)
   return found === undefined ? undefined : bindingRecord.decode(found[1])
@@ -341,8 +350,8 @@ export function replacedIn(store: Pick<Store, 'recovered'>): Replaced | undefine
 }
 
 /**
- * Returns the write of the record `doubt/<vm>`: the VM's grant came with a data folder that `peer replace` resumed, and
- * its group has not confirmed the grant since.
+ * Returns the write of the record `doubt/<vm>`: the VM's grant (its permission to run on this host) came with a data
+ * folder that `peer replace` resumed, and its Raft group has not confirmed the grant since.
  */
 export const unconfirmedOp = (vm: string): Op => ({
   kind: 'put',

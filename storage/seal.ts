@@ -54,7 +54,10 @@ const sealShape = record({
   boots: integer(0, 2 ** 52),
   /** A copy of the identity record, without which a folder cannot be opened, not even by `peer replace`. */
   identity: optional(bytes(4_096)),
-  /** The key prefixes that this seal covers. A later release may cover more. */
+  /**
+   * The key prefixes that this seal (the digest that reveals damage to the store's records) covers. A later release may
+   * cover more.
+   */
   spaces: list(text(64), 32),
   kinds: dictionary(record({ count: integer(1, 2 ** 40), digest: text(16) }), 64),
 })
@@ -84,8 +87,8 @@ export class Seal {
   readonly pairs: readonly Pair[]
   readonly #changed: readonly Pair[]
   /**
-   * The valid records that lack a checksum, and the records that were restored from the seal. Both are written with the
-   * next seal.
+   * The valid records that lack a checksum, and the records that were restored from the seal (the record that holds the
+   * counts and digests of the others). Both are written with the next seal.
    */
   readonly #unsummed: Map<string, Uint8Array>
   /**
@@ -99,8 +102,8 @@ export class Seal {
   #isBroken: boolean
 
   /**
-   * Checks `found`, which has all records of the store, against the seal. The simulator passes its own `check`, which
-   * caches the results for records that hosts share.
+   * Checks `found`, which has all records of the store, against the seal, the stored digest over those records. The
+   * simulator passes its own `check`, which caches the results for records that hosts share.
    */
   constructor(found: readonly Pair[], check: typeof checkRecord = checkRecord) {
     const changed: Pair[] = []
@@ -142,7 +145,10 @@ export class Seal {
     this.pairs = restored.size === 0 ? sound : withChanges(sound, restored)
   }
 
-  /** Returns the digest of a sealed record as it is on disk, or `undefined` if there is no such record. */
+  /**
+   * Returns the digest of a record that is protected against damage (sealed), as it is on disk, or `undefined` if there
+   * is no such record.
+   */
   #digestAt(at: string): bigint | undefined {
     if (this.#digests.has(at)) return this.#digests.get(at)
     const value = isSealed(at) && at !== BOOTS ? valueAt(this.pairs, at) : undefined
@@ -200,7 +206,10 @@ export class Seal {
     return { ops, isSealed: true, written }
   }
 
-  /** Compares the records with the counts and digests in the seal, as the table at the top of this file says. */
+  /**
+   * Compares the stored records with the seal, the record that holds their counts and digests, as the table at the top
+   * of this file says.
+   */
   #compare(seal: ReturnType<typeof sealIn>, boots: number): Damage[] {
     if (seal === undefined) return []
     if (seal === 'damaged') return [{ kind: 'changed', keys: SEAL }]
@@ -250,7 +259,10 @@ export function describeDamage(damage: readonly Damage[]): string {
 const isSealed = (at: string): boolean =>
   at !== SEAL && at !== FORMAT && SPACES.some((space) => at.startsWith(space))
 
-/** Returns the kind under which the seal counts a record: its key prefix or, for a record in `meta/`, its whole key. */
+/**
+ * Returns the kind under which the seal (the digest over the store's records) counts a record: its key prefix or, for a
+ * record in `meta/`, its whole key.
+ */
 const kindOf = (at: string): string => (at.startsWith(key('meta')) ? at : at.slice(0, at.indexOf('/') + 1))
 
 export type CheckedRecord = {
@@ -280,8 +292,8 @@ const digestOf = (at: string, value: Uint8Array): bigint => {
 }
 
 /**
- * Returns the tallies `before`, updated for changed records. `now` has their new digests, with `undefined` for deleted
- * records, and `were` returns their old digests.
+ * Returns the tallies `before` (the count and combined digest of each kind of record), updated for changed records.
+ * `now` has their new digests, with `undefined` for deleted records, and `were` returns their old digests.
  */
 function updateTallies(
   before: ReadonlyMap<string, Tally>,

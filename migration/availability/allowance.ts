@@ -12,7 +12,7 @@ export class Allowance {
     this.#burstMs = atOnce / this.#perMs
   }
 
-  /** The number of peers that have a bucket. */
+  /** The number of peers that have a token bucket. */
   get size(): number {
     return this.#buckets.size
   }

@@ -34,7 +34,7 @@ import { LEVELS, LinkRate, RATE_BYTES_MIN } from '../block-dedup/cost-benefit.ts
 import { CostChannel } from './cost-channel.ts'
 
 export type BlockCost = Omit<Crossing, 'deltaBytes'> & {
-  /** The traffic for blocks, in both directions. */
+  /** The estimated traffic of a block-level transfer, in both directions. */
   readonly wireBytes: number
   /** The traffic of the estimate itself. */
   readonly askedBytes: number
@@ -202,7 +202,8 @@ class BlockCostEstimate {
     done: (indexes: readonly number[], prints: readonly Uint8Array[]) => void,
   ): void {
     const receive = (answer: CostAnswer | undefined): void => {
-      // `plain` names the chunks that the source no longer has; the fingerprints of the others follow.
+      // An answer of kind `plain` names the chunks that the source no longer has. The block fingerprints of the other
+      // chunks follow in the next answer.
       if (answer?.kind === 'plain' && answer.indexes.length < window.length)
         return this.#channel.next(receive)
       const prints =

@@ -39,7 +39,7 @@ export type CostEstimate = {
   readonly atMostChunks: number
   /** The traffic of the download, in both directions. */
   readonly wireBytes: number
-  /** The traffic that was spent on estimating the cost of blocks. */
+  /** The traffic that was spent on estimating the cost of downloading single blocks instead of whole chunks. */
   readonly askedBytes: number
   /** The number of missing chunks that no reachable peer holds. */
   readonly nowhere: number
@@ -59,13 +59,16 @@ export type CostEstimatePorts = {
   readonly blocks?: Blocks
   readonly dice: () => number
   readonly clock: Clock
-  /** If true, the cost of blocks is estimated from a sample, and as if the link were slow (block-costs.ts). */
+  /**
+   * If true, the cost of fetching only the missing blocks of chunks is estimated from a sample, and as if the link were
+   * slow (block-costs.ts).
+   */
   readonly isForMove?: boolean
 }
 
 /**
- * The timeout of the survey of holders. An image of a terabyte has 64 sections, which a remote peer answers one after
- * the other.
+ * The timeout for finding out which peers hold an image's missing chunks. An image of a terabyte is queried in 64
+ * sections, which a remote peer answers one after the other.
  */
 const SURVEY_MS = 20_000
 /**
@@ -129,8 +132,8 @@ type Part = {
 }
 
 /**
- * Finds the stored size of each part, which is a group of missing chunks at one holder. If a part is all that its
- * holder has, the survey has reported the size already.
+ * Finds the stored size of each part, which is a group of missing chunks that one peer holds. If a part is all that
+ * this holder has, it has reported the size already when it was asked which chunks it holds.
  */
 function measure(
   ports: CostEstimatePorts,
@@ -161,8 +164,8 @@ type Costs = { readonly costs: readonly Measured[] } & Pick<
 >
 
 /**
- * Estimates the traffic for each part. A part is sent as whole chunks, or as blocks if the source is at another site
- * and similar images are held here.
+ * Estimates the traffic for each part, a set of missing chunks that the same sites hold. A part is sent as whole
+ * chunks, or as blocks if the source is at another site and similar images are held here.
  */
 function costOf(
   ports: CostEstimatePorts,

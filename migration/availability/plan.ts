@@ -13,7 +13,7 @@ import { isSet } from '../../protocols/swarm/have-map.ts'
 export type Holder = {
   readonly peer: PeerId
   readonly site: string
-  /** Whether the holder is at this peer's site. */
+  /** Whether the peer that holds the chunks is at this peer's site. */
   readonly isSameSite: boolean
   /**
    * Whether the holder has the image's manifest. If not, the survey asked it by chunk ids, and a download sends it a
@@ -50,7 +50,10 @@ export type Link = {
   readonly wireBytesMax: number
 }
 
-/** The most remote sites that get their own bit in a mask. Further sites share the last bit. */
+/**
+ * The most remote sites that get their own bit in the mask of the sites that hold a chunk. Further sites share the last
+ * bit.
+ */
 const SITES_MAX = 30
 
 export function classify(

@@ -191,7 +191,8 @@ type Section = {
 }
 
 /**
- * Calls `ask` with each section that has missing chunks, one after each call of `next`, and at the end with undefined.
+ * Calls `ask` with each section of the image that has missing chunks, one after each call of `next`, and at the end
+ * with undefined.
  */
 function eachSection(
   { manifest, bits }: Missing,
@@ -250,7 +251,7 @@ function askByIds(
       count.frameBytes = Math.round(count.frameBytes * scale)
       return done(ok(undefined))
     }
-    // Resets the counts, so that the chunks of the sample are not counted twice.
+    // Resets the counts of the chunks that the peer holds, so that the sampled chunks are not counted twice.
     Object.assign(count, { have: new Uint8Array(count.have.length), held: 0, frameBytes: 0 })
     askAll(0)
   })

@@ -40,11 +40,14 @@ export type BasePorts = Blocks & {
   readonly manifests: Pick<ManifestStore, 'get'>
 }
 
-/** The most sketches that are compared at once, in addition to the best ones so far. They take at most 4 MiB. */
+/**
+ * The most sketches (samples of an image's block fingerprints) that are compared at once, in addition to the best ones
+ * so far. They take at most 4 MiB.
+ */
 const CANDIDATES_MAX = 28
 /**
- * A sketch with fewer fingerprints than this cannot tell images apart. All local images then become bases, if they are
- * few enough.
+ * A sketch (a sample of an image's block fingerprints) with fewer fingerprints than this cannot tell images apart. All
+ * local images are then searched for the wanted blocks, if they are few enough.
  */
 const SAMPLES_MIN = 4
 /**
@@ -65,9 +68,9 @@ const CACHE_BYTES = 8 * 1024 ** 2
 const CONTENT_BYTES_PER_MS = { urgent: 8 * 1024, usual: 256 }
 
 /**
- * Returns how long a download waits for block lists, at either end. Without the lists it sends several times the bytes,
- * so the timeout allows for a busy host. While a guest is off, the download waits no longer than sending whole chunks
- * would take.
+ * Returns how long a download waits for the images' lists of block fingerprints, at either end. Without the lists it
+ * sends several times the bytes, so the timeout allows for a busy host. While a guest is off, the download waits no
+ * longer than sending whole chunks would take.
  */
 export const listingTimeoutMs = (missingBytes: number, isUrgent: boolean): number =>
   Math.ceil(
@@ -76,7 +79,10 @@ export const listingTimeoutMs = (missingBytes: number, isUrgent: boolean): numbe
       : Math.min(LISTING_TIMEOUT_MS_MAX, LISTING_TIMEOUT_MS + missingBytes / CONTENT_BYTES_PER_MS.usual),
   )
 
-/** Waits for the block lists of new images, which may be the most similar ones. */
+/**
+ * Waits until the lists of block fingerprints of new local images are built, because those images may be the most
+ * similar to the image being downloaded.
+ */
 export function afterListing(
   { hurryLists }: Blocks,
   clock: Clock,
@@ -93,7 +99,10 @@ export class Bases {
   readonly #ports: BasePorts
   readonly #target: Manifest
   #bases: readonly Manifest[] = []
-  /** An earlier image of the same disk, if one was found. It is the first base, and is searched without a block list. */
+  /**
+   * An earlier image of the same disk, if one was found. It is the first of the local images that supply blocks, and is
+   * searched without a list of its blocks' fingerprints.
+   */
   #earlier: Manifest | undefined
   readonly #contents = new Map<string, Uint8Array>()
   #contentBytes = 0
@@ -110,23 +119,27 @@ export class Bases {
     return lists.list().some(isOther) || unlisted?.().some(isOther) === true
   }
 
-  /** Makes an earlier image of the disk the first base. It must have the same chunk size as the target. */
+  /**
+   * Puts an earlier image of the disk first among the bases, the local images that are searched for wanted blocks. It
+   * must have the same chunk size as the image being downloaded.
+   */
   useEarlier(earlier: Manifest): void {
     this.#earlier = earlier
     this.#bases = [earlier, ...this.#bases].slice(0, BASES_MAX)
   }
 
   /**
-   * Chooses as bases up to BASES_MAX images that best match a sketch of the whole target. `found` is false if no image
-   * is similar.
+   * Chooses up to BASES_MAX local images to copy blocks from, those that best match a sketch (a sample of block
+   * fingerprints) of the whole image being downloaded. `found` is false if no image is similar.
    */
   find(sketch: Sketch, done: (found: boolean) => void): void {
     this.#choose(sketch, (chosen) => this.#open(chosen, done))
   }
 
   /**
-   * Chooses bases from the fingerprints of some missing chunks, for a source that has no sketch. Those chunks may all
-   * be new and match nothing, so an earlier version of the disk always becomes a base.
+   * Chooses bases (local images that supply blocks) from the fingerprints of some missing chunks, for a source that has
+   * no sketch (a sample of the whole image's fingerprints). Those chunks may all be new and match nothing, so an
+   * earlier version of the disk always becomes a base.
    */
   findByPrints(prints: readonly Uint8Array[], done: (found: boolean) => void): void {
     findSimilar(this.#ports.manifests, this.#target, this.#others(), (similar) =>
@@ -174,8 +187,8 @@ export class Bases {
   }
 
   /**
-   * Decides for each chunk, from its fingerprints, which blocks to copy from bases and which to fetch. The plans are in
-   * the order of `prints`.
+   * Decides for each chunk, from its blocks' fingerprints, which blocks to copy from similar local images (bases) and
+   * which to fetch. The plans are in the order of `prints`.
    */
   plan(indexes: readonly number[], prints: readonly Uint8Array[], done: (plans: Plan[]) => void): void {
     const window = windowOf(prints)
@@ -187,8 +200,8 @@ export class Bases {
       const first = next * LIST_PART_BLOCKS
       if (first * BLOCK_BYTES >= manifest.bytes) return readCopy(base + 1, 0)
       this.#ports.lists.read(manifest.image, first, LIST_PART_BLOCKS, (list) => {
-        // The base's block list was removed or is damaged. The plan remains valid, because each assembled chunk is
-        // verified.
+        // This base (a similar local image) is skipped if its list of block fingerprints was removed or is damaged. The
+        // plan of which blocks to copy locally remains valid, because each assembled chunk is verified.
         if (!list.ok) return readCopy(base + 1, 0)
         seek(window, base, list.value, first)
         readCopy(base, next + 1)
@@ -226,7 +239,10 @@ export class Bases {
     readChunks(this.#ports.chunks, new Set(chosen.flatMap((chunk) => this.idOf(chunk) ?? [])), done)
   }
 
-  /** Returns the chunk at the same index of the most similar base, if there is such a chunk. */
+  /**
+   * Returns the chunk at the same index of the local image that most resembles the image being downloaded, if there is
+   * such a chunk.
+   */
   sameIndex(index: number, chunkBytes: number): BaseChunk | undefined {
     const [base] = this.#bases
     if (base?.chunkBytes !== chunkBytes || index >= chunkCount(base)) return undefined
@@ -244,7 +260,7 @@ export class Bases {
       : readableChunkAt(manifest, index)
   }
 
-  /** Reads the blocks that a `Copy` takes from a base, and concatenates them. */
+  /** Reads the blocks that a `Copy` takes from a similar local image (its `base`), and concatenates them. */
   readCopy({ base, place, count }: Copy, done: Done<Uint8Array>): void {
     const blocksOfChunk = this.blocksOfChunk(base)
     const parts: Uint8Array[] = []

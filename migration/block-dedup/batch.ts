@@ -55,11 +55,14 @@ export function batchesOf(chunks: readonly Planned[], batchBytes = BATCH_BYTES_M
 export function dictionaryOf(
   { chunks }: Batch,
   bases: {
-    /** Returns the number of blocks in one chunk of the base. */
+    /**
+     * Returns the number of blocks in one chunk of a base, which is a local image that resembles the image being
+     * downloaded.
+     */
     blocksOfChunk(base: number): number
     /**
-     * Returns the chunk at the same index of the most similar base, or undefined if that chunk does not exist or is all
-     * zeros.
+     * Returns the chunk at the same index of the most similar local image, or undefined if that chunk does not exist or
+     * is all zeros.
      */
     sameIndex(index: number): BaseChunk | undefined
   },

@@ -10,7 +10,7 @@
 export type Method =
   /** Whole chunks, as they are stored. */
   | { readonly kind: 'frames' }
-  /** Only the blocks that no base has are sent, compressed with zstd at `level`. */
+  /** Only the blocks that are in none of the downloader's similar images are sent, compressed with zstd at `level`. */
   | { readonly kind: 'blocks'; readonly level: number }
 
 const MIB = 1024 ** 2

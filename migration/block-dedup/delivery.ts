@@ -34,8 +34,8 @@ export class Delivery {
   #closed = false
 
   /**
-   * `read` is called once every chunk was passed to the assembly. `failed` gets FRAME_INVALID if the frame does not
-   * match the request.
+   * `read` is called once every chunk of the batch was passed to the `ChunkAssembly`. `failed` gets FRAME_INVALID if
+   * the batch's zstd frame does not match the request.
    */
   constructor(
     batch: Batch,
@@ -78,7 +78,7 @@ export class Delivery {
     return true
   }
 
-  /** Unpacks the next queued part, unless the assembly's queue is full. */
+  /** Unpacks the next queued part of the zstd frame, unless the queue of chunks to assemble is full. */
   pump(): void {
     if (this.#isUnpacking || this.#closed || this.#assembly.isFull) return
     const addPart = this.#parts.shift()

@@ -41,8 +41,8 @@ export class DeltaPace {
   answered({ atMs, level, literalBytes }: AskedBatch, wireBytes: number, nowMs: number): void {
     this.#wireShare = wireBytes / literalBytes
     const bytesPerS = this.#rate.bytesPerS(1)
-    // The first part's transfer time must be subtracted from the source's time, and is unknown until the link's rate is
-    // known.
+    // The source's compression speed is not estimated until the link's rate is known, because the transfer time of the
+    // answer's first part must be subtracted from the time that the source took.
     if (literalBytes < MEASURED_BYTES_MIN || bytesPerS === 0) return
     const partMs = (1_000 * SWARM_PART_BYTES) / bytesPerS
     const workMs = Math.max(0, nowMs - atMs - partMs)

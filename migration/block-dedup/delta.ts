@@ -36,9 +36,9 @@ function runsOf(lacking: Uint8Array, blocks: number): Run[] {
 }
 
 /**
- * Assembles a chunk from its plan, the blocks that `read` returns for each copy, and its literals.
- *
- * @returns undefined when the sizes of the copies or of the literals do not fit.
+ * Assembles a chunk as `plan` says, from the blocks that `read` copies out of local images and from the literals, which
+ * are the missing blocks that the source has sent.
+ * @returns undefined when the sizes of the copied blocks or of the literals do not fit.
  */
 export function assemble(
   chunkBytes: number,

@@ -15,12 +15,15 @@ import { type Method, methodOf, RATE_BYTES_MIN } from './cost-benefit.ts'
 
 export type Crossing = {
   /**
-   * The number of chunks that are fetched by blocks, whose uncompressed size is `contentBytes`. All other chunks are
-   * fetched whole.
+   * The number of chunks of which only the missing blocks are fetched. Their uncompressed size is `contentBytes`. All
+   * other chunks are fetched whole.
    */
   readonly chunks: number
   readonly contentBytes: number
-  /** The compressed size of all batches, including the batches wasted by a switch to whole chunks. */
+  /**
+   * The compressed size of all batches of blocks in a download, including the batches wasted by a switch to whole
+   * chunks.
+   */
   readonly deltaBytes: number
   /** The number of chunks whose cost was not measured, but extrapolated from the measured chunks. */
   readonly guessed: number
@@ -60,7 +63,10 @@ export class Forecast {
     this.#waiting = spread(windows.flatMap((window) => batchesOf(window)))
   }
 
-  /** Returns the next batch to measure, or undefined if no more measurements are needed. */
+  /**
+   * Returns the next batch of blocks whose compressed size should be measured, or undefined if no more measurements are
+   * needed.
+   */
   next(): { readonly batch: Batch; readonly level: number } | undefined {
     const method = this.#method()
     const [batch] = this.#waiting
@@ -85,8 +91,9 @@ export class Forecast {
     if (method.kind === 'frames') {
       const kept = this.#measured.slice(0, -USELESS_BATCHES).flatMap(({ batch }) => batch.chunks)
       const made = contentOf([...kept, ...here])
-      // The measured batches are not extrapolated. The other chunks count as an upper bound, because a download whose
-      // CPU is busy sees a slower link, and may continue by blocks.
+      // The download is expected to switch to whole chunks, so the measured batches of blocks are not extrapolated. The
+      // other chunks count as an upper bound, because a download whose CPU is busy sees a slower link, and may continue
+      // to fetch only missing blocks.
       return { ...made, deltaBytes: bytes, guessed: 0, atMost: times(all.chunks) - made.chunks }
     }
     const known = here.length + sum(this.#measured, ({ batch }) => batch.chunks.length)

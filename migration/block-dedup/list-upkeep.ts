@@ -34,8 +34,8 @@ import { findSimilar } from './similar-images.ts'
 const LISTING_AT_ONCE = 4
 
 /**
- * The number of images that are checked for a missing list in one turn of the event loop, which takes a few
- * milliseconds.
+ * The number of images that are checked for a missing list of block fingerprints in one turn of the event loop, which
+ * takes a few milliseconds.
  */
 const SEARCHED_IMAGES = 8_192
 
@@ -57,8 +57,8 @@ export type ListUpkeepPorts = {
 export class ListUpkeep {
   readonly #ports: ListUpkeepPorts
   /**
-   * The time of the next attempt for each image whose list could not be made. There is at most one entry for each
-   * manifest.
+   * The time of the next attempt for each image whose list of block fingerprints could not be made. There is at most
+   * one entry for each manifest.
    */
   readonly #retryAtMs = new Map<ImageId, number>()
   /** A stack of the images that may lack a block list. */
@@ -80,14 +80,17 @@ export class ListUpkeep {
     this.#tasks.every(LISTING_MS, () => this.#searchAll())
   }
 
-  /** Schedules the block list of an image that has just become complete. */
+  /** Schedules making the list of block fingerprints for an image that has just become complete. */
   imageStored(image: ImageId): void {
     this.#retryAtMs.delete(image)
     this.#candidates.push(image)
     this.#makeNext()
   }
 
-  /** Makes all missing block lists that can be made, without a rate limit, and then calls `done`. */
+  /**
+   * Makes all missing block lists (the fingerprints of an image's blocks) that can be made, without a rate limit, and
+   * then calls `done`.
+   */
   hurry(done: () => void): void {
     this.#searchAll()
     if (this.#busy) this.#waiting.push(done)

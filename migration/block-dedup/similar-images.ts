@@ -4,9 +4,12 @@ import { oneByOne } from '../../protocols/tasks.ts'
 import type { ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkCount, type Manifest, nextReadable, readableChunkAt } from '../../storage/images/manifest.ts'
 
-/** The most images that are compared with the disk. */
+/** The most images that are compared with a disk in the search for its earlier versions. */
 const COMPARED_MAX = 64
-/** The most chunks that are compared for each image. They are spread over the disk. */
+/**
+ * The most chunks of each image that are compared with a disk, in the search for its earlier versions. They are spread
+ * over the disk.
+ */
 const SAMPLES = 256
 
 /** Finds the image that shares the most chunks with `manifest`. It must share more than half of the sampled chunks. */

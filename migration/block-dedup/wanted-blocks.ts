@@ -17,8 +17,8 @@ type Window = {
   /** The fingerprint in each slot, or 0 if the slot is free. */
   readonly keys: Float64Array
   /**
-   * The base in which each slot's block was found, counted from 1, or 0 if it is not found yet. `places` has the
-   * block's position in that base's list.
+   * The similar local image (base) in which each slot's block was found, counted from 1, or 0 if it is not found yet.
+   * `places` has the block's position in that image's block list.
    */
   readonly bases: Uint8Array
   readonly places: Uint32Array
@@ -40,7 +40,10 @@ export type Copy = {
 export type Plan = {
   /** One bit for each block that has to be fetched. */
   readonly lacking: Uint8Array
-  /** The blocks to copy from bases, in the order of the chunk. Neighbouring blocks share one `Copy` where possible. */
+  /**
+   * The blocks to copy from images that this peer holds, in the order of the chunk. Neighbouring blocks share one
+   * `Copy` where possible.
+   */
   readonly copies: readonly Copy[]
 }
 
@@ -68,9 +71,9 @@ export function windowOf(prints: readonly Uint8Array[]): Window {
 }
 
 /**
- * Searches a part of a base's block list for the window's blocks. `first` is the position of the part's first block.
- * The first match of a block wins, so search the most similar base first.
- *
+ * Searches a part of the block fingerprints of a base (a similar local image) for the wanted blocks in `window`.
+ * `first` is the position of the part's first block. The first match of a block wins, so search the most similar base
+ * first.
  * @param base 0..BASES_MAX - 1
  */
 export function seek(window: Window, base: number, list: Uint8Array, first = 0): void {
@@ -86,7 +89,10 @@ export function seek(window: Window, base: number, list: Uint8Array, first = 0):
   }
 }
 
-/** Plans a chunk of the window: which of its blocks are zeros, are copied from bases, or have to be fetched. */
+/**
+ * Plans one chunk of the window (a group of missing chunks that are searched together): which of its blocks are zeros,
+ * are copied from similar local images, or have to be fetched.
+ */
 export function planOf(window: Window, list: Uint8Array): Plan {
   const blocks = list.length / FINGERPRINT_BYTES
   const lacking = new Uint8Array(Math.ceil(blocks / 8))

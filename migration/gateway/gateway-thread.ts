@@ -15,7 +15,8 @@ const PINGS_MAX = 4
 export function startGatewayThread(handlers: Handlers): Thread {
   const file = new URL('thread.ts', import.meta.url)
   const thread = new Thread({ file, heapMiB: HEAP_MIB, handlers, errorOf: threadError })
-  // Counts pings instead of time, because a blocked event loop of the peer does not receive answers either.
+  // A hung thread is detected by counting unanswered pings instead of time, because the peer receives no answers while
+  // its own event loop is blocked either.
   let unanswered = 0
   const pings = setInterval(() => {
     if (++unanswered > PINGS_MAX) return void thread.end(threadError('it hangs'))

@@ -52,7 +52,10 @@ export type GatewayPorts = {
   ) => { cancel(): void }
 }
 
-/** Opens the gateway, which has exclusive use of `folder`. Long: the methods of one port, which share its threads. */
+/**
+ * Opens the gateway that imports and publishes images. It has exclusive use of `folder`. Long: it defines all methods
+ * of one interface, which share the gateway's threads.
+ */
 export async function openGateway(
   folder: string,
   ports: GatewayPorts,

@@ -16,7 +16,10 @@ export const CHUNKS = 'chunks'
 
 const MAGIC = 'GWOUTSD1'
 const HEAD_BYTES = 32
-/** The size of one read of the ledger. It is a multiple of the size of an entry. */
+/**
+ * The size of one read of the ledger, the file that records which chunks an import has received. It is a multiple of
+ * the size of an entry.
+ */
 const READ_BYTES = 64 * 1024
 const ABSENT = Buffer.alloc(HASH_BYTES)
 const ZEROS = Buffer.alloc(HASH_BYTES, 0xff)
@@ -36,7 +39,7 @@ export class Ledger {
     this.#hashes = hashes
   }
 
-  /** Opens an existing ledger for an image of this size, or makes an empty one. */
+  /** Opens an import's existing record of received chunks for an image of this size, or makes an empty one. */
   static async open(path: string, bytes: number): Promise<Ledger> {
     const hashes = Buffer.alloc(chunkCount({ bytes, chunkBytes: CHUNK_BYTES }) * HASH_BYTES)
     const file = await open(path, 'a+').then(async (made) => {
@@ -88,7 +91,10 @@ export class Ledger {
   }
 }
 
-/** Reads the ledger's entries in parts. Yields nothing if there is no ledger. */
+/**
+ * Reads the entries of an import's ledger, the file with the hashes of the chunks received so far, in parts. Yields
+ * nothing if there is no ledger.
+ */
 export async function* readEntries(path: string): AsyncGenerator<Uint8Array> {
   if (!existsSync(path)) return
   const file = await open(path)

@@ -1,7 +1,7 @@
 /**
- * Pending imports from outside, each in a folder with its ledger (ledger.ts). Their chunks are protected from garbage
- * collection, although no manifest names them, until ABANDONED_MS after the last chunk arrived, or until an operator
- * prunes them.
+ * Pending imports of images from outside the mesh, each in a folder with its ledger (ledger.ts). Their chunks are
+ * protected from garbage collection, although no manifest names them, until ABANDONED_MS after the last chunk arrived,
+ * or until an operator prunes them.
  */
 import { existsSync } from 'node:fs'
 import { readdir, readFile, rm, stat } from 'node:fs/promises'
@@ -54,7 +54,7 @@ export class PendingImports {
     for (const id of await readdir(this.folder)) {
       const path = join(this.folder, id)
       if (this.#isRunning(path) || !existsSync(join(path, CHUNKS))) continue
-      // Older releases store the source with its secrets, so they are removed on reading.
+      // Older releases store the address of an import's source with its secrets, so the secrets are removed on reading.
       const source = withoutSecrets(await readFile(join(path, SOURCE), 'utf8').catch(() => id))
       const fileBytes = await stat(join(path, CONTENT)).then(roomOf, () => 0)
       found.push({

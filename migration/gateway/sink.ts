@@ -1,7 +1,7 @@
 /**
- * Stores the chunks of an image from outside. A raw image goes straight into the chunk store. One that has to be
- * converted (qcow2) goes into a sparse file, which the ordinary import reads and which is deleted afterwards. Both
- * continue after an interruption, once the ledger's entries are verified.
+ * Stores the chunks of an image from outside the mesh. A raw image goes straight into the chunk store. One that has to
+ * be converted (qcow2) goes into a sparse file, which the ordinary import reads and which is deleted afterwards. Both
+ * continue after an interruption, once the entries in the ledger of received chunks are verified.
  */
 import { hash } from 'node:crypto'
 import { type FileHandle, open } from 'node:fs/promises'
@@ -42,7 +42,10 @@ const lengthOf = (bytes: number, index: number): number =>
 const sha256 = (content: Uint8Array): Buffer => hash('sha256', content, 'buffer')
 const ZEROS = Buffer.alloc(CHUNK_BYTES)
 
-/** Opens a sink that writes to the chunk store. Its ledger is in `folder`, which holds only this image. */
+/**
+ * Opens a sink that writes an imported image to the chunk store. Its ledger of received chunks is in `folder`, which
+ * holds only this image.
+ */
 export async function openStoreSink(folder: string, bytes: number, calls: ThreadCalls): Promise<Sink> {
   const ledger = await Ledger.open(join(folder, CHUNKS), bytes)
   await removeMissing(ledger, calls)

@@ -16,14 +16,14 @@ import type { ReadBlock } from './image-blocks.ts'
 export type BasesOf = (vm: VmId) => readonly { readonly image: ImageId; readonly path: string }[]
 
 /**
- * The most chunks in which a usable base may differ from the image: 64 GiB at the usual chunk size. Their indexes take
- * a few MiB in the codec's thread.
+ * The most chunks in which a disk's backing file may differ from an image whose blocks are read from it: 64 GiB at the
+ * usual chunk size. Their indexes take a few MiB in the codec's thread.
  */
 const DIFFERENT_CHUNKS_MAX = 2 ** 18
 /** The interval between attempts to open a base file that does not exist yet. */
 const LOOK_MS = 1_000
 
-/** Returns the base from which the image differs least, or undefined if no base is similar enough. */
+/** Returns the backing file from which the image differs least, or undefined if no backing file is similar enough. */
 export async function closestBase(
   manifests: Pick<ManifestStore, 'get'>,
   bases: ReturnType<BasesOf>,
@@ -32,8 +32,8 @@ export async function closestBase(
   let closest: BaseFile | undefined
   for (const { image, path } of bases) {
     const most = closest?.different.length ?? DIFFERENT_CHUNKS_MAX
-    // A base whose manifest cannot be read is skipped. That only costs time, because the chunk store has the blocks
-    // too.
+    // A backing file whose manifest cannot be read is skipped. That only costs time, because the chunk store has the
+    // blocks too.
     const different = await toPromise<Manifest>((done) => manifests.get(image, done))
       .then((base) => differenceOf(base, manifest, most))
       .catch(() => undefined)

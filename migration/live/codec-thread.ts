@@ -59,7 +59,8 @@ function startCodec(kind: CodecKind, order: CodecOrder, read: ReadImageChunks): 
   return {
     call<T>(method: string, args: readonly unknown[]): Promise<T> {
       if (closed !== undefined) return Promise.reject(closed)
-      // Every call counts as a full frame, because a few bytes on the link may expand to that much memory.
+      // Every call of the codec is counted as bulk data of the largest frame size, because a few bytes on the link may
+      // expand to that much memory.
       noteBulk(FRAME_BYTES_MAX, { leavesGarbage: true })
       const { value, transfer } = handOver(args)
       const answer = thread.calls.call<T>(

@@ -91,7 +91,7 @@ export class DiskEncoder {
   }
 
   /**
-   * Encodes the changed blocks of a part.
+   * Encodes the changed blocks in a part of a disk.
    * @returns undefined if the destination has the part's content already.
    */
   encode({ disk, position, content }: DiskPart): EncodedPart | undefined {
@@ -149,9 +149,8 @@ export class DiskDecoder {
   }
 
   /**
-   * Decodes a part, and returns its changed ranges in the order of the disk.
-   *
-   * @throws GodwitError FRAME_INVALID, or CHUNK_MISSING when the image cannot be read here
+   * Decodes an encoded part of a disk, and returns its changed ranges in the order of the disk.
+   * @throws GodwitError FRAME_INVALID, or CHUNK_MISSING when the disk's image cannot be read here
    */
   decode({ disk, position, length, data }: EncodedPart): DiskPart[] {
     if (length > PART_BYTES_MAX || data.length <= SUM_BYTES) return refuse()

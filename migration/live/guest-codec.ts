@@ -89,12 +89,18 @@ export class GuestEncoder {
     return content
   }
 
-  /** Returns the page versions that both ends hold. Call it after the migration stream has ended. */
+  /**
+   * Returns the versions of the guest's memory pages that both ends of the migration stream hold. Call it after the
+   * stream has ended.
+   */
   known(): PackedVersions {
     return this.#versions.pack()
   }
 
-  /** Adds a part of an image's block list to the index. The part begins with block `first`. */
+  /**
+   * Adds a part of an image's list of block fingerprints to the encoder's index of disk blocks. The part begins with
+   * block `first`.
+   */
   list(image: number, first: number, list: Uint8Array): void {
     this.#index.add(image, first, list)
   }
@@ -165,7 +171,10 @@ export class GuestDecoder {
     this.#disks = new DiskDecoder((references) => this.#blocks.read(references))
   }
 
-  /** Returns the page versions that both ends hold. Call it after the migration stream has ended. */
+  /**
+   * Returns the versions of the guest's memory pages that both source and destination hold. Call it after the migration
+   * stream has ended.
+   */
   known(): PackedVersions {
     return this.#versions.pack()
   }

@@ -28,7 +28,7 @@ export type ReadBlock = (reference: BlockReference, into: Uint8Array) => boolean
 export type FoundBlocks = {
   /** The requested blocks, concatenated, with zeros in place of missing blocks. */
   readonly content: Uint8Array
-  /** The positions of the missing blocks in the list of references. */
+  /** The positions of the missing blocks in the list of requested image blocks. */
   readonly missing: readonly number[]
 }
 

@@ -25,7 +25,7 @@ type MigrationStream = { readonly m: string; readonly peer: PeerId }
 /** How either end of a migration stream opens its codec, and hands it back. */
 export type StreamEnds<C> = {
   open(versionBytes: number, known: PackedVersions | undefined): Promise<Remote<C>>
-  /** Takes the codec back after the destination has applied the whole stream. */
+  /** Takes the migration stream's encoder or decoder back after the destination has applied the whole stream. */
   finished(codec: Remote<C>): void
   ended(migrationStream: { close(): void }): void
 }
@@ -59,7 +59,8 @@ export class KnownMemories {
         codec.close()
       }
     }
-    // A failure is ignored, because it only means that a move back sends more bytes.
+    // A failure to save the versions of the guest's pages is ignored, because it only means that a move back sends more
+    // bytes.
     this.#unpacked.set(
       codec,
       this.#clock.after(PACK_AFTER_MS, () => void pack().catch(() => {})),

@@ -68,7 +68,10 @@ export type StreamOrder = {
   readonly images: readonly ImageId[]
   /** If true, the memory goes through QEMU's own stream, and this migration stream carries only disk blocks. */
   readonly isDirect?: boolean
-  /** Makes the source's missing block lists at once, and calls `done` when they are ready or after a timeout. */
+  /**
+   * Makes the missing lists of block fingerprints on the move's source at once, and calls `done` when they are ready or
+   * after a timeout.
+   */
   readonly whenListed?: ((done: () => void) => void) | undefined
 }
 /** The options of an incoming stream. `bytesPerSecond` limits the rate at which it is received. */

@@ -28,13 +28,13 @@ const PIECE_BYTES_MAX = 960 * 1024
  */
 const PIECE_BYTES_MIN = 16 * 1024
 /**
- * The transfer time of one piece when the link is the bottleneck and a pause is near. One more piece is queued, and
- * both add to the downtime.
+ * The transfer time of one piece of guest memory when the link is the bottleneck and the guest will soon be paused. One
+ * more piece is queued, and both add to the downtime.
  */
 const PIECE_MS = 12
 /**
- * The transfer time of one piece while the link has spare capacity or no pause is near. Threads of a busy host take
- * this long to answer each other.
+ * The transfer time of one piece of the migration stream while the link has spare capacity or the guest's pause is not
+ * near. Threads of a busy host take this long to answer each other.
  */
 const PIECE_MS_MAX = 50
 
@@ -44,8 +44,8 @@ const PIECE_MS_MAX = 50
  */
 const JOBS_MAX = 3
 /**
- * The longest range of zeros in one job. Where the image has data, the job takes about 30 ms, and the destination has
- * to write as many bytes.
+ * The longest range of zeros on a disk in one encoding job of the migration stream. Where the disk's image has data,
+ * the job takes about 30 ms, and the destination has to write as many bytes.
  */
 const ZEROS_BYTES_MAX = 16 * 1024 ** 2
 
@@ -254,7 +254,10 @@ export class Outgoing implements OutgoingStream {
     this.#changed()
   }
 
-  /** Whether to wait for more memory before encoding the next job: its piece is not full, and no pause is near. */
+  /**
+   * Whether to wait for more guest memory before encoding the next piece of the migration stream: the piece is not
+   * full, and the guest's pause is not near.
+   */
   get #isFilling(): boolean {
     const isOpen = this.#jobs.length === 1 && this.#jobs[0]?.kind === 'memory'
     return isOpen && this.#jobBytes < this.#pieceBytesMax && !this.#isPauseNear && !this.#isPaused

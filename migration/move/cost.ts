@@ -33,8 +33,8 @@ export function noteCost(costs: Costs, reported: Cost): boolean {
 }
 
 /**
- * Closes the cost of a download that a restart interrupted. The bytes that were still missing are counted by the next
- * download.
+ * Finalises the byte counts of a download that a restart of the destination interrupted. The bytes that were still
+ * missing are counted by the next download.
  */
 const interrupted = (cost: Cost): Cost => ({
   ...cost,

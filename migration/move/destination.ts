@@ -52,7 +52,7 @@ export type Destination = {
    * later images.
    */
   readonly base: DiskState
-  /** The images of the previous round, which are discarded once the current images are fetched. */
+  /** The disk images of the move's previous pre-copy round, which are discarded once the current images are fetched. */
   older: DiskState
   phase:
     | 'seeding'
@@ -75,9 +75,12 @@ export type Destination = {
    * event.
    */
   whyCold?: string | undefined
-  /** The number of the attempt whose guest memory this host holds. The caller sets it before each event. */
+  /** The number of the migration attempt whose guest memory this host holds. The caller sets it before each event. */
   holds?: number | undefined
-  /** The images on which this host has started a machine for the guest's memory. The caller sets them before each event. */
+  /**
+   * The disk images on which this host has started a machine that waits for the moving guest's memory. The caller sets
+   * them before each event.
+   */
   readied?: readonly string[] | undefined
   /** The address at which the waiting machine accepts QEMU's own migration stream. */
   direct?: DirectAddress | undefined
@@ -101,7 +104,10 @@ export type Destination = {
    */
   isRunning: boolean
   began?: Began | undefined
-  /** The reason why the guest did not start after this host took the VM. The caller sets it before each event. */
+  /**
+   * The reason why the guest did not start after the move made this host the VM's owner. The caller sets it before each
+   * event.
+   */
   startFailure?: string | undefined
   /** The generation of the group that owns the VM, as this host knows it. The caller sets it before each event. */
   generation?: number | undefined
@@ -351,9 +357,9 @@ function receive(destination: Destination, message: Message): DestinationEffect[
 }
 
 /**
- * Detects an offer without memory whose images lack the guest's last writes. A source that was rolled back to the first
- * release makes such an offer: it offers the images in its promise, which are valid only together with the migration
- * stream.
+ * Detects an offer of a VM without its memory whose images lack the guest's last writes. A source that was rolled back
+ * to the first release makes such an offer. It offers the images that it recorded when it promised not to run the VM
+ * again, and those are valid only together with the migration stream.
  */
 const lacksLastWrites = (
   { readied }: Destination,
@@ -393,8 +399,8 @@ function makeReady(destination: Destination, message: Message & { kind: 'make-re
 }
 
 /**
- * Handles a hand-over, in which the source offers a paused guest. Proposes the take once this host holds the guest's
- * memory.
+ * Handles a hand-over, in which the source offers a paused guest. Once this host holds the guest's memory, it proposes
+ * the log entry that makes it the VM's owner.
  */
 function takeHeld(destination: Destination, message: Message & { kind: 'hand-over' }): DestinationEffect[] {
   if (destination.holds !== message.attempt) {
@@ -411,8 +417,8 @@ function takeHeld(destination: Destination, message: Message & { kind: 'hand-ove
 }
 
 /**
- * Answers an offer that is repeated after this host took the VM, which means that the source has not heard whether the
- * guest runs.
+ * Answers the source if it offers the VM again after this host has become the VM's owner. The repetition means that the
+ * source has not heard whether the guest runs.
  */
 function confirm(destination: Destination): DestinationEffect[] {
   if (destination.isRunning) return [{ kind: 'send', message: running(destination) }]

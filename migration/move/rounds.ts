@@ -65,7 +65,8 @@ export function endRound(source: Source, round: number | undefined): boolean {
 }
 
 /**
- * Predicts the number of rounds before a move begins, for a guest that writes about as much as an idle server.
+ * Predicts, before a move begins, the number of its pre-copy rounds for the disks, for a guest that writes about as
+ * much as an idle server.
  * @param bytes The size on the wire of what the guest has written so far.
  */
 export function expectedRounds(bytes: number, bytesPerSecond: number, isLive: boolean): number {
@@ -76,8 +77,8 @@ export function expectedRounds(bytes: number, bytesPerSecond: number, isLive: bo
 }
 
 /**
- * Discards the previous round's images once `images` replace them. They are needed until then, because a capture reads
- * only what has changed since.
+ * Discards the disk images of the previous pre-copy round once `images` replace them. They are needed until then,
+ * because a capture of the disks reads only what has changed since that round.
  */
 export function discardSeeds({ base, seeds }: Source, images: DiskState): SourceEffect[] {
   const old = without(seeds, base, images)

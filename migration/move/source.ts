@@ -118,7 +118,7 @@ export type Source = Costs &
     whyCold: string | undefined
     /** The power state in which the guest must arrive, if it is paused, asleep or off. */
     rest: Rest | undefined
-    /** The spec of the machine that the destination was told to make. */
+    /** The spec of the machine that the destination was told to prepare for the incoming guest. */
     readied?: string | undefined
     /**
      * The number of the latest attempt to migrate the running guest. After a restart, the numbers begin above all
@@ -134,7 +134,10 @@ export type Source = Costs &
     isMemorySent: boolean
     /** Whether this process captured `images` after the guest had stopped. */
     isFinal?: boolean | undefined
-    /** Whether the destination accepts an offer while the last of the memory is still in flight. */
+    /**
+     * Whether the destination accepts the offer to take over the VM while the last of the guest's memory is still in
+     * flight.
+     */
     mayOfferEarly?: boolean | undefined
     /**
      * Whether this host allows the memory to go through QEMU's own migration stream. The caller sets it before each
@@ -175,7 +178,10 @@ export type Source = Costs &
     isConfirmed: boolean
     /** The destination received the guest's memory, lost it, and booted the guest. */
     hasLostMemory: boolean
-    /** When this host learnt that the VM was taken, and the generation of the owning group at that time. */
+    /**
+     * When this host learnt that the destination had taken over the VM, and the generation of the Raft group that
+     * decides the move at that time.
+     */
     takenAtMs: number
     takenIn?: number | undefined
     /** The destination's reason why the guest did not start there. */
@@ -184,7 +190,7 @@ export type Source = Costs &
     failure: Failure | undefined
     /** Whether the destination refused only because it could not fetch the disks this time, so that a retry may succeed. */
     mayRepeat?: boolean | undefined
-    /** The work on disks, at either end, for which this phase waits. */
+    /** The work on disks, at the source or the destination, for which the move's current phase waits. */
     work?: DiskWork | undefined
     /** Time of the last progress. */
     progressMs: number
@@ -210,7 +216,7 @@ export type SourceEvent =
   /** This host's promise not to run the VM is synced to disk, and names `generation`. */
   | { readonly kind: 'promised'; readonly generation?: number }
   /**
-   * All memory was sent, and the guest has been held for `pausedMs`. With `isInFlight`, a `memory-acknowledged` or
+   * All memory was sent, and the guest has been paused for `pausedMs`. With `isInFlight`, a `memory-acknowledged` or
    * `failed` event follows.
    */
   | { readonly kind: 'memory-sent'; readonly pausedMs: number; readonly isInFlight?: boolean }
@@ -224,7 +230,10 @@ export type SourceEvent =
   | { readonly kind: 'memory-progress'; readonly memory: MemoryProgress }
   /** An action on the guest has failed. */
   | { readonly kind: 'failed'; readonly failure: Failure }
-  /** The owning group's log has committed the take or the cancel of this move. */
+  /**
+   * The log of the Raft group that decides this move has committed its outcome: the destination has taken the VM, or
+   * the move is cancelled.
+   */
   | { readonly kind: 'outcome'; readonly outcome: 'taken' | 'cancelled'; readonly why: string }
   /** In the owning group's log, a later move of the VM has replaced this move. */
   | { readonly kind: 'superseded' }
@@ -258,14 +267,14 @@ export type SourceEffect =
   | { readonly kind: 'promise'; readonly images: DiskState }
   /** The move is cancelled, so this host's promise not to run the VM is void, and the guest may run on this host again. */
   | { readonly kind: 'resume' }
-  /** The destination has taken the VM, so this host releases its grant and its disks. */
+  /** The destination now owns the VM, so this host releases its grant (its right to run the VM) and its disks. */
   | { readonly kind: 'release' }
 
 /** The number of failed attempts at live migration after which the cause counts as permanent, and the move is cancelled. */
 const FAILURES_MAX = 3
 /**
- * The most attempts that may fail because their pause would be too long. With the rounds between them, they take some
- * minutes.
+ * The most attempts at live migration that may fail because the guest's pause would be too long. With the pre-copy
+ * rounds between them, they take some minutes.
  */
 const PAUSES_MAX = 12
 /**
@@ -274,7 +283,10 @@ const PAUSES_MAX = 12
  */
 const HELD_MS = 10_000
 
-/** How long the guest may take to run at the destination after the take. Then the move has failed, though the VM stays there. */
+/**
+ * How long the guest may take to run at the destination after the log has given the VM to that host. Then the move has
+ * failed, though the VM stays there.
+ */
 const CONFIRM_MS = 60_000
 /**
  * Replaces CONFIRM_MS once the destination has reported why the guest did not start. Within this time it tries three
@@ -397,7 +409,8 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       return source.phase === 'stopping' ? enter(source, 'capturing') : []
 
     case 'memory-progress': {
-      // Before its memory, the stream carries the blocks that the guest has changed since the last round.
+      // Before the guest's memory, the migration stream carries the disk blocks that the guest has changed since the
+      // last pre-copy round. Until the memory begins, the bytes on the wire count as progress.
       const counted = event.memory.memoryBytes === 0 ? 'wireBytes' : 'memoryBytes'
       if (event.memory[counted] > source.memory[counted]) source.progressMs = source.nowMs
       source.memory = event.memory
@@ -434,7 +447,8 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       return settle(source, event.outcome, event.why)
 
     case 'superseded':
-      // The log's answer to a cancel tells whether the VM was taken. If it was, it has moved on since, and no `running` will come.
+      // The log's answer to cancelling the move tells whether the destination took over the VM. If it did, the VM has
+      // moved on since, and no `running` message will come.
       if (source.phase === 'taken') source.phase = 'done'
       return source.phase === 'offering'
         ? giveUp(source, { code: 'MOVE_CANCELLED', vm: source.name, why: 'the log has a later move' })
@@ -452,7 +466,7 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
         const waitMs = source.startFailure === '' ? CONFIRM_MS : FAILING_MS
         if (source.nowMs - source.takenAtMs > waitMs) return endUnconfirmed(source)
       }
-      // When the wait ends, another round first sends what the guest has written meanwhile.
+      // When the wait for the cutover ends, another pre-copy round first sends what the guest has written meanwhile.
       if (source.phase === 'waiting') return source.mayCutOver === false ? [] : enter(source, 'updating')
       if (source.mayCutOver === false && (source.phase === 'readying' || source.phase === 'copying'))
         return [...recall(source), ...enter(source, 'waiting')]
@@ -486,13 +500,14 @@ function fail(source: Source, failure: Failure): SourceEffect[] {
   if (phase === 'waiting') return []
   const isFirst = source.seeds.length === 0 && failure.code === 'BUSY'
   const isLive = phase === 'copying' || (phase === 'updating' && (source.whyCold === '' || isFirst))
-  // A refusal is not retried: the operator prefers a failed move to a throttled guest.
+  // A refused live migration is not retried, because the operator prefers a failed move to a throttled guest.
   if (isLive && failure.code === 'MOVE_REFUSED') return giveUp(source, failure)
   if (isLive) {
     // A pause that would have been too long only shows that the guest was busy, so it counts as a fraction of a
     // failure.
     const isTooLong = failure.code === 'TIMEOUT' && source.wishes?.pauseMsMax !== undefined
-    // If the guest has ended, the next round finds that there is no memory to carry.
+    // A guest that has just ended does not count as a failed attempt. The move's next pre-copy round finds that there
+    // is no memory to transfer.
     const hasJustEnded = phase === 'copying' && !hasMemory(source.guest)
     if (!hasJustEnded) source.failures += isTooLong ? FAILURES_MAX / PAUSES_MAX : 1
     return source.failures < FAILURES_MAX ? enter(source, 'updating') : giveUp(source, failure)
@@ -589,8 +604,9 @@ function request(source: Source): SourceEffect[] {
       return [{ kind: 'promise', images }]
     case 'offering':
     case 'taken': // After the take, the destination answers a repeated offer with `running`.
-      // After a recovery of the log, a cancel depends on the generation in which the VM was offered. So the promise on
-      // disk must name that generation before the offer is sent.
+      // After a recovery of the log, cancelling the move depends on the generation in which the VM was offered to the
+      // destination. So the source's promise on disk not to run the VM again must name that generation before the offer
+      // is sent.
       if (source.phase === 'offering' && !isPromiseCurrent(source)) return [{ kind: 'promise', images }]
       return [{ kind: 'send', message: offerOf(source) }]
     case 'cancelling':
@@ -755,8 +771,8 @@ function seedAgain(source: Source, images: DiskState): SourceEffect[] {
 }
 
 /**
- * Ends the move at once if nothing is committed. When a log may already record the move, only a committed cancel ends
- * it. If the destination's take was committed earlier, the take wins.
+ * Ends the move at once if nothing is committed. When a log may already record the move, only a committed cancel entry
+ * ends it. If the entry by which the destination takes the VM was committed earlier, that entry wins.
  */
 function giveUp(source: Source, failure: Failure): SourceEffect[] {
   if (!canCancel(source)) return []
@@ -767,7 +783,10 @@ function giveUp(source: Source, failure: Failure): SourceEffect[] {
 
 const recall = ({ phase }: Source): SourceEffect[] => (phase === 'copying' ? [{ kind: 'recall' }] : [])
 
-/** A cancel may be proposed until the outcome is known; the log decides whether the take was earlier. */
+/**
+ * Cancelling a move may be proposed until its outcome is known. The Raft log decides whether the destination took the
+ * VM first.
+ */
 const canCancel = ({ phase }: Source): boolean =>
   phase !== 'cancelling' && phase !== 'taken' && phase !== 'done' && phase !== 'cancelled'
 
@@ -787,8 +806,8 @@ function settle(source: Source, outcome: 'taken' | 'cancelled', why: string): So
 }
 
 /**
- * Ends a move whose destination took the VM but did not report a running guest. That is a failure if the guest should
- * run. The caller fills in the names of the hosts.
+ * Ends a move whose destination became the VM's owner but did not report a running guest. That is a failure if the
+ * guest should run. The caller fills in the names of the hosts.
  */
 function endUnconfirmed(source: Source): SourceEffect[] {
   const { name: vm, rest, startFailure, wanted } = source

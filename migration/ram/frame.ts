@@ -15,7 +15,7 @@ import { NumberReader, NumberWriter } from './numbers.ts'
 export const SOURCE = {
   /** The page's content is in this frame. */
   PLAIN: 0,
-  /** The page's content is in this frame, and both ends keep it in a version slot. */
+  /** The page's content is in this frame, and both ends keep it in a slot of their cache of sent pages. */
   KEPT: 1,
   /**
    * This frame has the page's XOR with an earlier version, which both ends keep in a slot. The new content then

@@ -18,7 +18,7 @@ const STEP = {
   BYTES: 0,
   /** The next record names its RAM block. The operand is the length of the name, which is in the `bytes` section. */
   BLOCK: 1,
-  /** Adds the signed operand to the number of the next page. */
+  /** Adds this step's signed operand to the number of the next page of guest memory. */
   SEEK: 2,
   /** A run of pages at successive addresses, like PAGES but all zeros. The operand is the number of pages. */
   ZERO_PAGES: 3,
@@ -35,7 +35,7 @@ export class LayoutWriter {
   #nextPage = 0
   #streamBytes = 0
 
-  /** The number of stream bytes that the layout describes so far. */
+  /** The number of bytes of QEMU's migration stream that the layout describes so far. */
   get streamBytes(): number {
     return this.#streamBytes
   }

@@ -40,7 +40,7 @@ const SECTION = { START: 1, PART: 2, END: 3, FOOTER: 0x7e } as const
 /** Name, instance and version of the memory section, which follow its id. */
 const MEMORY = Buffer.from('\x03ram\0\0\0\0\0\0\0\x04', 'latin1')
 const ID_BYTES = 4
-/** The number of bytes that are searched at once. */
+/** The number of bytes of QEMU's migration stream that are searched at once for the start of a section. */
 const WINDOW_BYTES = 4_096
 /**
  * The overlap between search windows. It is one byte less than the start of a section, which is thus found even if it
@@ -51,7 +51,7 @@ const TAIL_BYTES = ID_BYTES + MEMORY.length
 export class PageStream {
   readonly #parts: StreamParts
   #state: 'search' | 'head' | 'page' = 'search'
-  /** Id of the memory section, once it has started. */
+  /** The id of the memory section in QEMU's migration stream, once that section has started. */
   #id: Buffer | undefined
   /** The last bytes of the stream that were searched for a section's start, which may continue in the next bytes. */
   #tail: Buffer = Buffer.alloc(0)
@@ -146,7 +146,10 @@ export class PageStream {
     if (isNamed) this.#parts.block(this.#head.subarray(9, 9 + (this.#head[8] as number)))
   }
 
-  /** Returns to searching after EOS or an unknown record, whose header is passed on as plain bytes. */
+  /**
+   * Returns to searching QEMU's stream for a memory section, after EOS or an unknown record. That record's header is
+   * passed on as plain bytes.
+   */
   #leave(): void {
     this.#parts.bytes(this.#head.subarray(0, this.#headBytes))
     this.#state = 'search'

@@ -12,8 +12,8 @@ import { PAGES_MAX } from './page-stream.ts'
 /** The most RAM blocks that are told apart. QEMU has a block for main memory, and one for each ROM and video memory. */
 const BLOCKS_MAX = 1_024
 /**
- * The size of the table that marks sent pages. Its 4 MiB cover the pages of 16 GiB. Pages that share an entry only get
- * a slot sooner or later than they should.
+ * The size of the table that records which memory pages were sent. Its 4 MiB cover the pages of 16 GiB. Pages that
+ * share an entry only get a slot in the cache of page versions sooner or later than they should.
  */
 const MARKS = 2 ** 22
 
@@ -21,13 +21,13 @@ const markOf = (key: number): number => key % MARKS
 
 export class SentPages {
   readonly #slots: number
-  /** The slot of each page by its key, least recently sent page first. */
+  /** Each guest page's slot in the cache of sent pages, by the page's key, least recently sent page first. */
   readonly #slotOf = new Map<number, number>()
   /** The cache slots that an earlier migration stream filled and that no page has taken yet, in ascending order. */
   readonly #untaken = new Set<number>()
   #unused = 0
   #lastTaken = -1
-  /** A flag for each page, which is 1 if the page was sent and has no slot. */
+  /** A flag for each guest page, which is 1 if the page was sent and has no slot in the cache of page versions. */
   readonly #withoutSlot = new Uint8Array(MARKS)
   readonly #blocks = new Map<string, number>()
   #block = 0
@@ -36,13 +36,13 @@ export class SentPages {
     this.#slots = slots
   }
 
-  /** Records that the first `count` slots hold pages of an earlier migration stream. */
+  /** Records that the first `count` slots of the cache of sent guest pages hold pages of an earlier migration stream. */
   recall(count: number): void {
     for (let slot = this.#unused; slot < count; slot++) this.#untaken.add(slot)
     this.#unused = count
   }
 
-  /** Assigns a slot of the earlier stream to a page that was sent as a reference to that slot. */
+  /** Assigns a cache slot from the earlier migration stream to a guest page that was sent as a reference to that slot. */
   take(key: number, slot: number): void {
     if (this.#slotOf.has(key) || !this.#untaken.delete(slot)) return
     this.#slotOf.set(key, slot)
@@ -62,7 +62,7 @@ export class SentPages {
     return this.#block * PAGES_MAX + page
   }
 
-  /** Returns the slot with the page's last sent version, and marks the page as most recently sent. */
+  /** Returns the cache slot with a memory page's last sent version, and marks the page as most recently sent. */
   versionOf(key: number): number | undefined {
     const slot = this.#slotOf.get(key)
     if (slot === undefined) return undefined
@@ -71,7 +71,10 @@ export class SentPages {
     return slot
   }
 
-  /** Allocates a slot for a page that has none. Returns undefined if the page does not qualify for a slot yet. */
+  /**
+   * Allocates a slot in the cache of sent pages for a guest page that has none. Returns undefined if the page does not
+   * qualify for a slot yet.
+   */
   slotFor(key: number): number | undefined {
     let slot = this.#freeSlot()
     if (slot === undefined) {

@@ -6,7 +6,7 @@ import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import { invalidFrame } from './invalid-frame.ts'
 
-/** The number of slots that are allocated together (1 MiB), on first use. */
+/** The number of slots for previously sent memory pages that are allocated together (1 MiB), on first use. */
 const PART_SLOTS = 256
 const WORDS = BLOCK_BYTES / 4
 
@@ -23,7 +23,7 @@ export class Versions {
     this.slots = Math.floor(bytes / BLOCK_BYTES)
   }
 
-  /** Returns whether the version in the slot equals `page`. */
+  /** Returns whether the previously sent version of a guest page that is cached in the slot equals `page`. */
   has(slot: number, page: Uint8Array): boolean {
     return Buffer.compare(page, this.bytesAt(slot)) === 0
   }
@@ -47,7 +47,7 @@ export class Versions {
     })
   }
 
-  /** Loads compressed versions in place of the current versions, and yields the content of each part. */
+  /** Loads compressed versions of memory pages in place of the current versions, and yields the content of each part. */
   *unpack(packed: PackedVersions): Generator<Uint8Array> {
     for (const [at, part] of packed.entries()) {
       // The part is copied, because zlib does not accept shared memory.
@@ -60,7 +60,7 @@ export class Versions {
   }
 
   /**
-   * Returns a view of the slot.
+   * Returns a view of the guest page that is cached in the slot.
    * @throws GodwitError FRAME_INVALID if the slot number is out of range.
    */
   at(slot: number): Int32Array {

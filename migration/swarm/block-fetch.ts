@@ -44,7 +44,7 @@ import { type Method, methodOf, LinkRate, RATE_BYTES_MIN } from '../block-dedup/
 
 type Callbacks = {
   send(peer: PeerId, request: BlockRequest): void
-  /** Sets how many chunks may be fetched by blocks from this source at once. */
+  /** Sets the most chunks whose missing blocks may be fetched from this source at once. */
   setCapacity(peer: PeerId, chunks: number): void
   /** Delivers an assembled chunk. `wireBytes` were received for it, and the remainder came from local images. */
   assembled(peer: PeerId, index: number, frame: Uint8Array, wireBytes: number): void
@@ -72,13 +72,13 @@ type BlockSource = {
   readonly batches: Batch[]
   /** Requested batches that are not read to the end, in the order of the requests. */
   readonly deliveries: { readonly number: number; readonly delivery: Delivery; readonly asked: AskedBatch }[]
-  /** The dictionary of the next batch is being read. */
+  /** Whether the zstd dictionary for the next batch of blocks is being read. */
   isReadingDictionary: boolean
   /** Chunks that are planned or in flight, with the bytes received for each. */
   readonly planned: Map<number, number>
   batchCount: number
   readonly rate: LinkRate
-  /** Only the download of a move has a pace, which chooses its level of compression. */
+  /** The state that chooses the compression level of the fetched blocks. Only the download of a move has it. */
   readonly pace: DeltaPace | undefined
   assembledCount: number
   failedCount: number
@@ -90,11 +90,11 @@ type BlockSource = {
 }
 
 type BlockFetchOptions = {
-  /** How long each end may take to make missing block lists. */
+  /** How long each end of a download may take to make the missing lists of its images' block fingerprints. */
   readonly patienceMs: number
   /**
-   * An earlier image of the disk, if this peer has one. Blocks are then copied only from that image, and neither end
-   * needs a block list.
+   * An earlier image of the disk, if this peer has one. Blocks are then copied only from that image, and neither the
+   * source nor this peer needs a stored list of block fingerprints.
    */
   readonly earlier: Manifest | undefined
   readonly isMove: boolean
@@ -107,8 +107,8 @@ export class BlockFetch {
   readonly #bases: Bases
   readonly #sources = new Map<PeerId, BlockSource>()
   /**
-   * The state of the search for similar local images. It uses a sketch of the image from one source, or else the first
-   * fingerprints.
+   * The state of the search for similar local images. It uses a sketch (a sample of the image's block fingerprints)
+   * from one source, or else the first fingerprints that arrive.
    */
   #search: 'listing' | 'none' | 'asked' | 'unsketched' | 'searching' | 'found' | 'nothing' = 'listing'
   /** The fingerprints that arrived before the search for similar images ended. */
@@ -154,8 +154,9 @@ export class BlockFetch {
   }
 
   /**
-   * Adds a source that can send blocks.
-   * @param isNear Whether the source is at the same site, where a dictionary would cost more time than it saves.
+   * Adds a source that can send single blocks of chunks.
+   * @param isNear Whether the source is at the same site, where a compression dictionary would cost more time than it
+   * saves.
    */
   join(peer: PeerId, hasHeartbeat: boolean, isNear = false): void {
     if (this.#search === 'nothing' || this.#sources.has(peer)) return
@@ -189,7 +190,7 @@ export class BlockFetch {
     }
     this.#sources.set(peer, source)
     if (this.#search === 'none') this.#requestSketch()
-    // A small first batch arrives soon, and shows the link's rate.
+    // A new source is first assigned few chunks, because a small first batch arrives soon and shows the link's rate.
     this.#callbacks.setCapacity(peer, LEND_CHUNKS_MIN)
   }
 
@@ -281,7 +282,10 @@ export class BlockFetch {
     if (this.#printsWaiting.length > 0) this.#findBases()
   }
 
-  /** Searches for similar local images by the sketch or, without a sketch, by the fingerprints received so far. */
+  /**
+   * Searches for similar local images by the sketch (a sample of the image's block fingerprints) or, without a sketch,
+   * by the fingerprints received so far.
+   */
   #findBases(sketch?: Sketch): void {
     this.#search = 'searching'
     const done = (found: boolean): void => {
@@ -348,7 +352,7 @@ export class BlockFetch {
 
   // Blocks ---------------------------------------------------------------------------------------------------------
 
-  /** Requests the next batch, once the source has compressed the previous one. */
+  /** Requests the next batch of missing blocks, once the source has compressed the previous one. */
   #requestBatch(source: BlockSource): void {
     const { isReadingDictionary, batches, deliveries } = source
     if (isReadingDictionary || batches.length === 0 || deliveries.length > 1) return
@@ -417,8 +421,8 @@ export class BlockFetch {
   }
 
   /**
-   * Returns a chunk that could not be assembled to the picker, to be fetched whole. The source is banned only for a
-   * wrong chunk that contains no block of a local base.
+   * Returns a chunk that could not be assembled from blocks to the chunk picker, to be fetched whole. The source is
+   * banned only for a wrong chunk that contains no block copied from a local image.
    */
   #assemblyFailed(source: BlockSource, { index, plan }: Planned, wrong: boolean): void {
     if (!this.#has(source)) return
@@ -426,8 +430,8 @@ export class BlockFetch {
       return this.#ban(source, `chunk ${index} is not what its name says`)
     source.planned.delete(index)
     this.#callbacks.returned(source.peer, [index], true)
-    // Many failures mean that the source's fingerprints or a base are damaged. Each failed chunk is transferred twice,
-    // so the source switches to whole chunks.
+    // Many failures mean that the source's fingerprints or a local image that supplies blocks are damaged. Each failed
+    // chunk is transferred twice, so the source switches to whole chunks.
     if (++source.failedCount > Math.max(LEND_CHUNKS_MIN / 2, source.assembledCount)) this.#stop(source)
   }
 

@@ -9,7 +9,10 @@ import { type DownloadState, NEEDED } from './download-state.ts'
 import { isInShare } from './chunk-shares.ts'
 import { expectedMs, type Source, refillCandidates } from './source.ts'
 
-/** The number of candidates in a sample. With 256 the pick is among the rarest half percent, and takes microseconds. */
+/**
+ * The number of candidate chunks in the sample from which the rarest is requested. With 256 the pick is among the
+ * rarest half percent, and takes microseconds.
+ */
 const SAMPLE_SIZE = 256
 /** Share of the chunks from other sites that the endgame may request twice. */
 const ENDGAME_SHARE = 0.005
@@ -46,8 +49,8 @@ function rarestCandidate(
   const list = source.candidates
   let best: number | undefined
   let at = Math.floor(download.dice() * list.length)
-  // A candidate that is dropped is replaced by the last one, which may have been examined: count only those that are
-  // kept.
+  // A candidate chunk that is dropped is replaced by the last one in the list, which may have been examined already. So
+  // the loop counts only the candidates that are kept.
   for (let left = list.length, seen = 0; left > 0 && list.length > 0 && seen < SAMPLE_SIZE;) {
     if (at >= list.length) at = 0
     const index = list[at] as number

@@ -6,8 +6,8 @@
 import { weightOf } from '../../protocols/rendezvous.ts'
 
 /**
- * Returns whether a chunk is in the share of the peer with this hash. Only the `others` for which `counts` is true
- * compete for it.
+ * Returns whether a chunk is among those that the peer with this rendezvous hash fetches from other sites for its own
+ * site. Only the `others` for which `counts` is true compete for it.
  */
 export function isInShare<Other extends { readonly hash: number }>(
   hash: number,

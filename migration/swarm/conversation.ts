@@ -112,8 +112,8 @@ export class Conversation {
   }
 
   /**
-   * Sends the opening message. `blocks` says that this peer can receive blocks. With `terms.group` the message also
-   * requests the manifest, starting with that group.
+   * Sends the opening message to a source. `blocks` says that this peer can receive single blocks of a chunk. With
+   * `terms.group` the message also requests the image's manifest, starting with that group of chunk hashes.
    */
   hello(
     image: ImageId,

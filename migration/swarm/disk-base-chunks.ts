@@ -1,6 +1,6 @@
 /**
- * Copies missing chunks from the bases of disks on this host into the store, instead of fetching them. The store needs
- * its own copy, because a base is deleted with its last disk.
+ * Copies missing chunks from the backing files of disks on this host into the chunk store, instead of fetching them.
+ * The store needs its own copy, because a backing file is deleted with its last disk.
  */
 import { failureOf } from '../../protocols/errors.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
@@ -25,8 +25,8 @@ const LOOKUP_IDS = 4_096
 const PARALLEL_COPIES = 4
 
 /**
- * Copies the missing chunks that a base holds, and returns the chunks that are still missing. A failure of the store
- * fails the call. A failure of a base only leaves its chunks missing.
+ * Copies missing chunks from the base files of this host's disks into the chunk store, and returns the chunks that are
+ * still missing. A failure of the store fails the call. A failure of a base file only leaves its chunks missing.
  */
 export function copyFromBases(
   manifest: Manifest,

@@ -1,7 +1,7 @@
 /**
- * Decides which waiting download begins next, without any I/O. Each lane has its own slots, so first copies, which may
- * take days, hold up neither replicas nor moves. Within a lane one slow source cannot take all slots, and the source
- * with the fewest running downloads goes first.
+ * Decides which waiting download begins next, without any I/O. Each lane (class of downloads) has its own slots, so the
+ * first replicas of VMs, which may take days, hold up neither later replicas nor moves. Within a lane one slow source
+ * cannot take all slots, and the source with the fewest running downloads goes first.
  */
 import { DOWNLOADS_MAX } from '../../protocols/limits.ts'
 import type { DownloadRequest } from './download-requests.ts'
@@ -9,9 +9,9 @@ import type { DownloadRequest } from './download-requests.ts'
 export type Queued = Pick<DownloadRequest, 'isUrgent' | 'lane' | 'only' | 'sources'>
 
 /**
- * The most concurrent downloads in each lane, in total and from one source. Downloads from one source share its link,
- * so more of them would only make each finish later. VM starts and moves time out when nothing arrives for long, so
- * they run side by side instead of waiting.
+ * The most concurrent downloads in each lane (first copies, replicas, and all others), in total and from one source.
+ * Downloads from one source share its link, so more of them would only make each finish later. VM starts and moves time
+ * out when nothing arrives for long, so they run side by side instead of waiting.
  */
 const SLOTS = {
   'first-copy': { all: DOWNLOADS_MAX, perSource: 2 },

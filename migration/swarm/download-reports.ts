@@ -10,8 +10,8 @@ import { type DownloadState, HERE } from './download-state.ts'
 import type { SourceChannel, SourceChannels } from './source-channels.ts'
 
 /**
- * The delay between a source's chunk map and the report, so that one report covers the maps of all sources. Maps from
- * one site arrive within a round trip or two.
+ * The delay between receiving a source's chunk map and telling the super-seeding sources which chunks other sources
+ * hold, so that one report covers the maps of all sources. Maps from one site arrive within a round trip or two.
  */
 const ELSEWHERE_MS = 250
 
@@ -21,7 +21,7 @@ export class DownloadReports {
   /** The newly received chunks that are not yet reported to the super-seeding sources. */
   #gains: number[] = []
   #isReportDue = false
-  /** Number of chunks that the last report named as held by other sources. */
+  /** The number of chunks that the last report to the super-seeding sources named as held by other sources. */
   #reportedElsewhere = 0
 
   constructor(clock: Clock, channels: SourceChannels) {

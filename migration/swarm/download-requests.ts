@@ -14,7 +14,10 @@ export type Result = { readonly manifest: Manifest; readonly report: Report }
 
 export type DownloadRequest = {
   readonly image: ImageId
-  /** Peers that may hold the image, or chunks of it from other images. The directory is searched for more. */
+  /**
+   * Peers that may hold the image, or chunks of it from other images. The directory of the peers that provide each
+   * image is searched for more.
+   */
   readonly sources: readonly PeerId[]
   /** Ask only `sources`, unless another request for the same image allows any peer. */
   readonly exclusive?: boolean

@@ -72,7 +72,7 @@ export class Download {
   readonly #manifestSearch: ManifestSearch
   readonly #discovery: SourceDiscovery
   readonly #reports: DownloadReports
-  /** Protects the chunks of the image from garbage collection until the end. */
+  /** Protects the chunks of the image from garbage collection until the download ends. */
   readonly #hold: Hold
   #room: { release(): void } | undefined
   #phase: 'finding' | 'preparing' | 'fetching' | 'syncing' | 'ended' = 'finding'
@@ -93,7 +93,7 @@ export class Download {
   #state: DownloadState | undefined
   /** The fetcher of blocks, or undefined if this download fetches only whole chunks. */
   #blocks: BlockFetch | undefined
-  /** Chunks that sources reported before the missing ones were known. */
+  /** The sources' reports about their chunks that arrived before this download knew which chunks it lacks. */
   #earlyEvents: { channel: SourceChannel; event: SourceEvent }[] = []
   /** Peers of this site that download the same image. */
   readonly #localDownloaders = new Set<PeerId>()
@@ -209,7 +209,7 @@ export class Download {
   }
 
   #tick(nowMs: number): void {
-    // No peer is dialled until it is known that something is missing.
+    // No peer is dialled until it is known that this host lacks part of the image.
     const isCalling = this.#discovery.isStarted && (this.#phase === 'finding' || this.#phase === 'fetching')
     if (isCalling) {
       const isStalled = nowMs - (this.#state?.progressMs ?? this.#manifestSearch.lastDataMs) >= STALLED_MS
@@ -309,8 +309,8 @@ export class Download {
   }
 
   /**
-   * Returns the earlier image if it is known to be complete. Both manifests are stored at this moment, so garbage
-   * collection cannot have deleted the chunks that they share.
+   * Returns the earlier image that the download is compared with, if it is known to be complete. The manifests of both
+   * images are stored at this moment, so garbage collection cannot have deleted the chunks that they share.
    */
   #completeLike(manifest: Manifest): Manifest | undefined {
     const like = this.#like

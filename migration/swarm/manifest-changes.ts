@@ -136,7 +136,7 @@ export class ManifestChanges {
   }
 }
 
-/** Whether a source can answer the request for this image. */
+/** Whether a source can answer this request for the changed parts of the image's manifest. */
 export function isChangeOf(manifest: Manifest, request: ChangeRequest): boolean {
   if (request.group >= groupCount(manifest)) return false
   if (request.kind === 'leaves-of') return true
@@ -146,7 +146,10 @@ export function isChangeOf(manifest: Manifest, request: ChangeRequest): boolean 
   return sums.length === parts.length * PART_SLICES * SUM_BYTES && parts.every(fits)
 }
 
-/** Yields the frames of a source's answer to a request for changes. Throws as `Hashes.part` does. */
+/**
+ * Yields the frames of a source's answer to a request for a manifest's differences from an earlier manifest. Throws as
+ * `Hashes.part` does.
+ */
 export function* changeFrames(manifest: Manifest, request: ChangeRequest): Generator<Uint8Array> {
   const { group } = request
   if (request.kind === 'leaves-of')

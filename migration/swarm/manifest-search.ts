@@ -37,8 +37,8 @@ import { ManifestStream } from './manifest-stream.ts'
 /** If no source has sent manifest data for this long, another source is asked as well. */
 const MANIFEST_MS = 1_000
 /**
- * How long one source may be silent while other sources are sending. Sources may share a slow link and take turns on
- * it.
+ * How long one source of an image's manifest may be silent while other sources are sending. Sources may share a slow
+ * link and take turns on it.
  */
 const MANIFEST_TURN_MS = 5_000
 
@@ -92,8 +92,8 @@ export class ManifestSearch {
   }
 
   /**
-   * Loads the groups that an earlier attempt has stored, and calls `then` if sources must be asked for more. `like` is
-   * an earlier image of the same disk.
+   * Loads the groups of the manifest's chunk hashes that an earlier download attempt has stored, and calls `then` if
+   * sources must be asked for more. `like` is an earlier image of the same disk.
    */
   resume(like: Manifest | undefined, then: () => void): void {
     this.#like = like
@@ -125,8 +125,8 @@ export class ManifestSearch {
   }
 
   /**
-   * Asks further sources and requests further groups as needed. Returns false if no source has sent anything for
-   * NO_SOURCE_MS.
+   * Asks further sources for the manifest and requests further groups of its hashes as needed. Returns false if no
+   * source has sent anything for NO_SOURCE_MS.
    */
   tick(nowMs: number): boolean {
     if (this.#ended) return true
@@ -153,7 +153,8 @@ export class ManifestSearch {
     switch (event.kind) {
       case 'tree':
         fetch.sendsGroups = true
-        // A source that sends differences does not send the group that the `hello` requested.
+        // A source that sends the differences from an earlier manifest does not send the group of chunk hashes that the
+        // `hello` requested.
         if (event.changes === true) fetch.requested.clear()
         return this.#receiveTree(channel, { image: this.#image, ...event }, nowMs)
       case 'group':
@@ -229,7 +230,7 @@ export class ManifestSearch {
     if (groups.length > 0) channel.conversation?.groups(groups)
   }
 
-  /** Returns a missing group that is not requested from any responsive source. */
+  /** Returns a missing group of the manifest's chunk hashes that is not requested from any responsive source. */
   #nextGroup(nowMs: number): number | undefined {
     const responsive = [...this.#fetches.values()].filter((fetch) => this.#isResponsive(fetch, nowMs))
     for (const group of this.#missing)

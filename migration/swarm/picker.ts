@@ -89,7 +89,7 @@ export type Event =
       readonly from: number
       readonly count: number
       readonly bits: Uint8Array
-      /** The source super-seeds: it shows each chunk to one peer of a site. */
+      /** Whether the source super-seeds, which means that it announces each chunk to only one peer of a site. */
       readonly superSeeds?: boolean
     }
   | { readonly kind: 'have-more'; readonly peer: PeerId; readonly indexes: readonly number[] }
@@ -117,7 +117,7 @@ export type Event =
       readonly kind: 'returned'
       readonly peer: PeerId
       readonly indexes: readonly number[]
-      /** Whether the returned chunks must be fetched whole. */
+      /** Whether the chunks that are returned to the picker must be fetched whole, and not block by block. */
       readonly wholeOnly: boolean
     }
   /** Chunks that are fetched from this source by blocks are being worked on, at either end. */
@@ -197,8 +197,8 @@ function apply(download: DownloadState, event: Event, nowMs: number, effects: Ef
     case 'returned':
       return returnChunks(download, source, event.indexes, event.wholeOnly)
     case 'advanced':
-      // Work on blocks counts as progress for at most BLOCK_WORK_MS, so a source that answers but never delivers delays
-      // the failure only by minutes.
+      // Work on assembling chunks from blocks counts as progress for at most BLOCK_WORK_MS, so a source that answers
+      // but never delivers delays the download's failure only by minutes.
       if (source.byBlocks.size > 0 && nowMs - download.storedMs < BLOCK_WORK_MS) download.progressMs = nowMs
       return
     case 'assembled':
@@ -334,8 +334,8 @@ function noteArrivingData(download: DownloadState, receivingFrom: ReadonlySet<Pe
 /** Marks silent sources as late, and makes their chunks available to other sources. */
 function checkTimeouts(download: DownloadState, nowMs: number, effects: Effect[]): void {
   measure(download.meter, nowMs)
-  // Chunks that are fetched by blocks take longer to start than whole chunks, and block-fetch.ts has a timeout of its
-  // own.
+  // Chunks of which only the missing blocks are fetched get a longer timeout. They take longer to start than whole
+  // chunks, and block-fetch.ts has a timeout of its own.
   const minMs = download.remoteFrames === 0 ? FIRST_CHUNK_MS : WRITTEN_OFF_MS
   // A request of another peer of this site may take as long as a request of this peer.
   const timeoutMs = Math.max(minMs, download.slowestMs)
@@ -374,7 +374,10 @@ function isWrittenOff({ sources }: DownloadState, { lateSinceMs }: Source, nowMs
   return sources.every((other) => other.lateSinceMs !== undefined || other.requests.size === 0)
 }
 
-/** Sets whether the chunks that this source holds, and its share of the site's work, are left to it. */
+/**
+ * Sets whether this download relies on a source of its own site to supply the chunks that the source holds, and to
+ * fetch its share of the chunks from other sites.
+ */
 function setReliedOn(download: DownloadState, source: Source, isReliedOn: boolean): void {
   source.isReliedOn = isReliedOn
   countSiteHolder(download, source, isReliedOn ? 1 : -1)

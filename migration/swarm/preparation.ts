@@ -1,6 +1,6 @@
 /**
  * Prepares the download of an image whose manifest is here: finds the missing chunks, reserves disk space for them, and
- * copies those that lie in the bases of this host's disks.
+ * copies those that lie in the backing files of this host's disks.
  */
 import type { Done } from '../../protocols/outcome.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'

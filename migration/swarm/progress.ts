@@ -83,7 +83,10 @@ export function measure(meter: Meter, nowMs: number): void {
   meter.measuredBytes = meter.fetchedBytes
 }
 
-/** The fields of `Progress` that come from the meter. The remaining fields come from the channels. */
+/**
+ * The fields of `Progress` that come from the download's byte counters (`Meter`). The remaining fields come from the
+ * channels to its sources.
+ */
 type Metered = Omit<Progress, 'wireBytes' | 'sources'>
 
 export function progressOf(meter: Meter): Metered {

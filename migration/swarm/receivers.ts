@@ -184,8 +184,8 @@ export function addReceiver(
 }
 
 /**
- * Takes back the chunks that a receiver was shown but did not request, so that other receivers can get them. It is
- * called when a second receiver joins.
+ * Takes back the chunks that were announced to a receiver but that it did not request, so that other receivers can get
+ * them. It is called when a second receiver joins.
  */
 function withdraw(seeding: SuperSeeding, receiver: Receiver): void {
   const { shown, requested, isSilent } = receiver

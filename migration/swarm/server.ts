@@ -172,8 +172,8 @@ export class Server {
     switch (message.kind) {
       case 'hello':
         session.channel.countAs?.(message.purpose ?? 'images')
-        // Support for blocks is announced first, because the downloader may ask for blocks as soon as it knows the
-        // image's chunks.
+        // Support for sending single blocks of a chunk is announced first, because the downloader may ask for blocks as
+        // soon as it knows the image's chunks.
         if (message.blocks === true && this.#blocks !== undefined)
           session.outbox.send(encode({ kind: 'blocks', heartbeat: true }))
         if (!session.hello(message)) return this.#protocolError(session, 'another image')

@@ -60,7 +60,7 @@ export class Session {
   #chunks: Chunks | undefined
   /** The downloader was told which chunks this peer holds, or is being told. */
   #isReported = false
-  /** Index of each id in the list that the downloader sent. */
+  /** The index of each chunk id in the list that the downloader sent. */
   #listPlaces: Map<ChunkId, number> | undefined
   #listParts: Uint8Array[] = []
   #listBytes = 0
@@ -240,8 +240,8 @@ export class Session {
     this.outbox.send(
       encode({ kind: 'tree', bytes, chunkBytes, tops: hashes.tops, ...(changes && { changes }) }),
     )
-    // A group beyond the end is ignored, because a downloader that knows only the image's name cannot know how many
-    // groups there are.
+    // A request for a group of hashes beyond the manifest's end is ignored, because a downloader that knows only the
+    // image's name cannot know how many groups there are.
     if (changes !== true && group < groupCount(manifest)) this.groups([group])
   }
 

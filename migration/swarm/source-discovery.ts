@@ -45,7 +45,7 @@ export class SourceDiscovery {
   readonly #downloaders = new Set<PeerId>()
   readonly #startedMs: number
   readonly #tasks: Tasks
-  /** The time of the next search, or 0 until `start` is called. */
+  /** The time of the next search for sources of the download, or 0 until `start` is called. */
   #nextMs = 0
   readonly #pauses = backoff(FIND_SOURCES_MS_MIN, FIND_SOURCES_MS)
   #walkAtMs = 0
@@ -94,7 +94,7 @@ export class SourceDiscovery {
     if (isActive && channel?.lacksManifest === true) this.#sendList(channel)
   }
 
-  /** Finds out whether a source without the manifest holds missing chunks. */
+  /** Finds out whether a download source that lacks the image's manifest holds any of the chunks that are missing here. */
   askAvailability(channel: SourceChannel): void {
     if (this.#downloaders.has(channel.peer)) this.#sendList(channel)
     else this.#askByIds(channel.peer)
@@ -110,7 +110,8 @@ export class SourceDiscovery {
     if (currentDownload() === undefined) return
     // Publishes this peer as a provider, so that other peers can fetch the chunks that it already has.
     if (isDue && mayWalk) this.#callbacks.provide()
-    // A source without the manifest may hold chunks of the image by now, and other peers have not been asked yet.
+    // Peers are asked by chunk id, because a source without the manifest may hold chunks of the image by now, and other
+    // peers have not been asked yet.
     for (const channel of channels.open())
       if (channel.lacksManifest && !channel.hasList) this.#askByIds(channel.peer)
     for (const peer of exclusiveSources() ?? this.#ports.neighbours?.() ?? [])
@@ -161,7 +162,8 @@ export class SourceDiscovery {
     const { manifest, download } = current
     const { dice, holders, needed, state } = download
     const unavailable = this.#countUnavailable()
-    // If more chunks are missing than a list may hold, the candidates are spread evenly over the image.
+    // If more than LISTED_CHUNKS_MAX chunks are missing, the candidates for the sample of missing chunks are spread
+    // evenly over the image.
     const step = Math.ceil((unavailable > 0 ? unavailable : needed) / LISTED_CHUNKS_MAX)
     const indexes: number[] = []
     let seen = 0

@@ -73,8 +73,9 @@ export type Source = {
   /** The time at which the source was marked late, because it was silent with open requests. */
   lateSinceMs: number | undefined
   /**
-   * Whether the picker counts on this source. Metered sources are then not asked for its chunks. If it is at this site,
-   * no other site is asked for its chunks or its share. The flag stays true for a while after the source becomes late.
+   * Whether the chunk picker counts on this source. Metered sources are then not asked for its chunks. If it is at this
+   * site, no other site is asked for its chunks, or for the share of the chunks that it is to fetch for this site. The
+   * flag stays true for a while after the source becomes late with its answers.
    */
   isReliedOn: boolean
   /** A source that was late gets a single request, not before `probeAtMs`. */
@@ -82,7 +83,7 @@ export type Source = {
   probeAtMs: number
   /** Whether none of the source's chunks can be requested at the moment. */
   isExhausted: boolean
-  /** How many chunks may be fetched from the source by blocks at once. With 0, all chunks are fetched whole. */
+  /** The most chunks whose missing blocks may be fetched from the source at once. With 0, all chunks are fetched whole. */
   blockCapacity: number
   readonly byBlocks: Set<number>
 }
@@ -156,7 +157,10 @@ export const newSource = (
 
 /** A source's request budget covers at least what the source sends in this time, however short its round trip is. */
 const LEAST_MS = 100
-/** The cap on the minimum budget that LEAST_MS gives. It is enough to keep both ends of a local link busy. */
+/**
+ * The upper limit on the minimum request budget that LEAST_MS gives a download's source. It is enough to keep both ends
+ * of a local link busy.
+ */
 const LEAST_BYTES = 4 * 1024 * 1024
 
 /** Returns how many chunks of about `frameBytes` may be requested from the source at once, open requests included. */

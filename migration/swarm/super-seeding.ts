@@ -92,9 +92,9 @@ const SITE_RATE_WEIGHT = 0.05
  */
 const BEST_DECAY = 0.998
 /**
- * How long a receiver may be silent before its first gain: its first chunk may queue behind those of all other
- * receivers. On a slow link it is twice the fastest first chunk of any receiver; while no receiver has one, the link
- * itself is slow.
+ * How long a receiver may be silent before it gets its first chunk, which may queue behind those of all other
+ * receivers. On a slow link the limit is twice the shortest time that any receiver needed for its first chunk. While no
+ * receiver has a chunk, the link itself is slow.
  */
 const FIRST_CHUNK_MS = 2_000
 const NEIGHBOURS_FACTOR = 4
@@ -132,7 +132,7 @@ export type Event =
       readonly bits: Uint8Array
     }
   | { readonly kind: 'gained' | 'wanted'; readonly key: number; readonly indexes: readonly number[] }
-  /** The receiver fetches by blocks (decision 13). */
+  /** The receiver fetches only the 4 KiB blocks that it lacks, instead of whole chunks (decision 13). */
   | { readonly kind: 'by-blocks'; readonly key: number }
   | { readonly kind: 'gone'; readonly key: number }
   /** This source turned out not to hold the chunk. */
@@ -278,20 +278,20 @@ function roomOf(
   nowMs: number,
 ): number {
   const { rate, delayMs, rttMs, shown, joinedMs, gains } = receiver
-  // The delay is capped, because time queued behind other receivers' chunks is not latency of the link. Showing more
-  // chunks to cover it would make all receivers wait longer.
+  // The receiver's delay is capped, because time queued behind other receivers' chunks is not latency of the link.
+  // Announcing more chunks to cover that time would make all receivers wait longer.
   const product = Math.ceil(2 * rate.perMs * Math.min(delayMs, rttMs + ANSWER_MS))
-  // With several receivers, each is shown a single chunk until its first chunk has arrived, because chunks sent side by
-  // side all arrive late.
+  // With several receivers, only one chunk is announced to each until its first chunk has arrived, because chunks sent
+  // side by side all arrive late.
   const minEach = gains === 0 && receivers.size > 2 ? 1 : SHOWN_MIN
   const min = shownCount < SHOWN_TOTAL ? minEach : 0
-  // A sole receiver is first shown enough for its first requests, and more after a round trip without a second
-  // receiver. Then it is shown as much as it has gained, which doubles each round trip, up to what it gains in one
-  // second.
+  // A super-seeding source first announces enough chunks to a sole receiver for its first requests, and more after a
+  // round trip without a second receiver. Then it announces as many as the receiver has gained, which doubles each
+  // round trip, up to what it gains in one second.
   const first = ((receiver.hasReported ? ALONE_SHOWN : 1) * IN_FLIGHT_BYTES_MIN) / chunkBytes
   const share = ALONE_MS / Math.max(ALONE_MS, nowMs - joinedMs)
   const alone = receivers.size > 1 ? 0 : Math.max(first, Math.floor(gains * share))
-  // Blocks of many chunks are compressed together: a receiver that is alone is shown as many as it examines at once.
+  // Blocks of many chunks are compressed together, so a sole receiver is offered as many chunks as it examines at once.
   if (receiver.usesBlocks)
     return (receivers.size > 1 ? Math.max(LEND_CHUNKS_MIN, product) : 2 * PRINTS_CHUNKS_MAX) - shown.size
   return Math.min(REQUESTS_PER_SOURCE_MAX, Math.max(min, product, alone)) - shown.size
@@ -338,7 +338,7 @@ function pickHelp(seeding: SuperSeeding, receiver: Receiver, nowMs: number): num
     if (isSet(lacked, at) || isSet(seeding.lost, at)) continue
     if (receiver.shown.has(at) || receiver.declined.has(at)) continue
     if (!isStalled && !isOwnShare(receiver, at)) continue
-    // A chunk that was shown to another receiver of the site will reach the site anyway.
+    // A chunk that was announced to another receiver of the site is skipped, because it will reach the site anyway.
     if (!isStalled && [...site.receivers].some(({ shown, isSilent }) => !isSilent && shown.has(at))) continue
     seen++
     if (best === undefined || weight(seeding, at) < weight(seeding, best)) best = at
@@ -347,8 +347,8 @@ function pickHelp(seeding: SuperSeeding, receiver: Receiver, nowMs: number): num
 }
 
 /**
- * Returns how long a receiver may gain nothing before it counts as stalled. The time is longer if its site has other
- * receivers, for which it may be waiting.
+ * Returns how long a receiver of a super-seeded image may go without a new chunk before it counts as stalled. The time
+ * is longer if its site has other receivers, for which it may be waiting.
  */
 const stallMs = ({ longestGapMs, site }: Receiver): number =>
   Math.max(LATE_MS_MIN, 1.5 * longestGapMs) * (site.receivers.size > 1 ? NEIGHBOURS_FACTOR : 1)
@@ -366,7 +366,8 @@ function needsHelp(seeding: SuperSeeding, site: Site, nowMs: number): boolean {
   if (rate.perMs === 0) return [...receivers].every(({ lastGainMs }) => nowMs - lastGainMs > LATE_MS_MIN)
   const savedMs = missing / exchangeRate.perMs - missing / bestPerMs
   site.isBehind = missing > (site.isBehind ? STILL_BEHIND_SHARE : BEHIND_SHARE) * seeding.chunks
-  // The site's rate so far does not predict the rest: peers that hold much of the image may lack just the same chunks.
+  // The site's download rate so far does not predict its rate for the remaining chunks, because peers that hold much of
+  // the image may all lack the same chunks.
   const isWorthIt = site.isBehind && savedMs > BEHIND_SAVED_SHARE * (missing / bestPerMs)
   return savedMs > (isWorthIt ? HELP_MS_MIN : Math.max(HELP_MS_MIN, HELP_SHARE * (nowMs - seeding.startedMs)))
 }

@@ -39,7 +39,7 @@ export function chunksOf(placed: FilePosition, piece: number): Span {
   return { from: Math.floor(start / CHUNK_BYTES), to: Math.floor((end - 1) / CHUNK_BYTES) }
 }
 
-/** Returns the byte range of the file that lies in a piece, counted from the file's start. */
+/** Returns the byte range of the file that lies in a torrent piece, counted from the file's start. */
 function partIn(
   { offset, bytes, pieceBytes, torrentBytes }: FilePosition,
   piece: number,

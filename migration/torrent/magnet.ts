@@ -9,7 +9,7 @@ export type Magnet = {
   /** The display name, or empty if the link has none. */
   readonly name: string
   readonly trackers: readonly string[]
-  /** The peers that the link names, as `address:port`. */
+  /** The peers that the magnet link names, as `address:port`. */
   readonly peers: readonly string[]
 }
 

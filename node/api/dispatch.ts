@@ -53,7 +53,8 @@ function* perform(context: Context, call: Call<never>, refusal: Refusal): Routin
   const { method, params } = call
   const row = isMethod(method) ? OPERATIONS[method] : undefined
   const handle = yield* loadHandler(context, method as RequestName)
-  // The peer may have lost its right to act while the feature was loading.
+  // A request that may change something is checked again, because the peer may have lost its right to act while the
+  // feature's code was loading.
   if (row?.changes !== false) refuseIf(refusal())
   refuseIf(refusedForRuntime(context, method, params))
   if (row === undefined) return yield* handle(call)

@@ -72,7 +72,7 @@ export class Guard {
 
   /**
    * Authorises and answers a peer's request, and filters the answer to what that peer's site may see. Before refusing,
-   * it catches up with the log, because this peer's copy may lack a recent admission or grant.
+   * it catches up with the log, because this peer's copy may lack a recent admission or recently granted rights.
    */
   *answer(request: Call<unknown> & { readonly from: PeerId }, send: Parameters<Gate>[1]): Routine<unknown> {
     const { from, method, params } = request

@@ -6,11 +6,11 @@ export type PeerClock = { readonly wallMs: number; readonly ageMs: number }
 
 /** The present time by the clocks of several peers. The three times differ only if the clocks are evenly split. */
 export type MeshTime = {
-  /** This host's own time, unless most clocks contradict it. */
+  /** This host's own time, unless the clocks of most peers contradict it. */
   readonly nowMs: number
-  /** The time that most clocks have reached. */
+  /** The time that the clocks of most peers have reached. */
   readonly earliestMs: number
-  /** The time that most clocks have not passed. */
+  /** The time that the clocks of most peers have not passed. */
   readonly latestMs: number
   /** The same as `earliestMs` if at least two clocks are known, and otherwise 0. Only this time justifies a deletion. */
   readonly confirmedMs: number

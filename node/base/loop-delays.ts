@@ -45,8 +45,8 @@ export class LoopDelays {
   }
 
   /**
-   * Returns the longest delay of this minute and the five before. Unlike the result of `take`, it is the same for each
-   * reader.
+   * Returns the longest delay of the event loop in this minute and the five before. Unlike the result of `take`, it is
+   * the same for each reader.
    */
   longestSeconds(): number {
     return Math.max(this.#thisMinuteMs, ...this.#pastMinutesMs) / 1_000

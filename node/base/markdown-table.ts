@@ -50,5 +50,8 @@ function plain(text: string): string {
     .replaceAll(/\\([|*_#[\]<>-])/g, '$1')
 }
 
-/** The longest cell whose markup is unwrapped. It is enough for a name with the address of its link. */
+/**
+ * The length of the longest table cell from which Markdown markup is removed. It is enough for a name with the address
+ * of its link.
+ */
 const MARKED_LENGTH_MAX = 2_048

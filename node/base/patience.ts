@@ -15,8 +15,8 @@ const PROBE_MS = 700
 /** The probe is an unknown request, because every release refuses such a request at once. */
 const PROBE = ask.encode({ method: 'alive', params: '{}', hops: 1 })
 /**
- * After a delay at either end, a silence of `times` that delay is tolerated, up to `silentMsMax`. The delay is
- * remembered for `keptMs`.
+ * After a delay at this peer or at the peer that it asks, a request tolerates a silence of `times` that delay, up to
+ * `silentMsMax`. The delay is remembered for `keptMs`.
  */
 const DELAY = { times: 3, silentMsMax: 8_000, keptMs: 60_000 }
 
@@ -89,7 +89,8 @@ export class Patience {
 
   #noteDelay(peer: PeerId, delayMs: number): void {
     const signs = this.#signsOf(peer)
-    // The longest delay is forgotten after `keptMs`, unless one of more than half its length occurs meanwhile.
+    // The longest delay seen in the exchanges with a peer is forgotten after `keptMs`, unless a delay of more than half
+    // its length occurs meanwhile.
     if (delayMs > signs.delayMs / 2) signs.delayedMs = this.#clock.nowMs()
     signs.delayMs = Math.max(signs.delayMs, delayMs)
   }

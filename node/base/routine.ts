@@ -95,8 +95,9 @@ export function* waitFor<T = unknown>(start: (done: Done<T>) => unknown): Routin
 }
 
 /**
- * Waits like `waitFor`, for work that `signal` may cancel. It still waits for the port, which fails once it has cleaned
- * up. No other wait is cancelled, so a proposal is never left undecided.
+ * Waits like `waitFor`, for work that `signal` may cancel. After a cancellation it still waits for the work's callback,
+ * which reports a failure once the work has cleaned up. No other wait is cancelled, so a Raft proposal is never left
+ * undecided.
  */
 export function* cancellable<T>(
   signal: AbortSignal,
@@ -214,7 +215,7 @@ export class Branch<T> {
     })
   }
 
-  /** Waits for the branch's result. Any number of routines may wait for it. */
+  /** Waits for the result of this spawned routine. Any number of routines may wait for it. */
   join(): Routine<T> {
     return waitFor((done) => (this.outcome === undefined ? this.#waiting.add(done) : done(this.outcome)))
   }

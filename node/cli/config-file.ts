@@ -32,8 +32,8 @@ export async function keepOptions(
 ): Promise<Kept> {
   const text = yamlOf(typed)
   if (file !== undefined) return text === '' ? {} : { lacks: text, file }
-  // A custom data folder is for a second peer or an experiment. No file is written, because it would direct every later
-  // command to that folder.
+  // A custom data folder is for a second peer or an experiment. No configuration file is written, because it would
+  // direct every later command to that folder.
   const isElsewhere = flags['data-dir'] !== undefined || (env['GODWIT_DATA_DIR'] ?? '') !== ''
   if (isElsewhere || existsSync(usual)) return {}
   makeFolder(dirname(usual))

@@ -7,7 +7,7 @@ import type { Session } from './session.ts'
 import type { VmView } from '../rpc/views.ts'
 import { Wait } from './waits/wait.ts'
 
-/** How long this peer's copies of the logs may take to show a move that has just ended, even after an election. */
+/** How long this peer's copies of the Raft logs may take to show a move that has just ended, even after an election. */
 const LAG_MS = 10_000
 
 /**

@@ -97,7 +97,7 @@ function nextAtPeer(next: string, first: readonly string[]): string {
   return isAsked && !words.includes('--help') ? ['godwit', ...first, words].join(' ') : next
 }
 
-/** With --mesh, and on a laptop, a command goes to the peer of a login. */
+/** With --mesh, and in the client for laptops, a command goes to the peer that the operator has logged in to. */
 async function ioFor(command: Command, parser: Parser, io: Io): Promise<Io> {
   if (command.isLocal === true || parser.opts()['allMeshes'] === true) return io
   if (io.isClient === true && command.worksOn !== undefined)

@@ -43,7 +43,8 @@ export async function queueFor(
   if (session.has('force') || session.has('now')) usage('--force and --now cannot be queued')
   if (name === undefined) return undefined
   const { value } = await session.ask('queue.look', { name, images }, session.timeoutOr(LOOK_MS))
-  // The id has the time by most peers' clocks, which also judge the expiry.
+  // The expiry counts from the time in the queued command's id, because that is the time by most peers' clocks, which
+  // also judge the expiry.
   return value.waiting && { ...value.waiting, expiresMs: msOfUlid(value.waiting.id) + forMs }
 }
 

@@ -223,7 +223,8 @@ export class Session implements Typed {
     if (this.has('verbose')) this.note(`${method}: ${this.peer} answered in ${this.io.nowMs() - begun} ms`)
     if (outcome.ok) return outcome.value as Answered<Answer<M>>
     if (outcome.failure.code === 'DAEMON_UNREACHABLE') {
-      // Only the failed connection is closed, because the run for another name may already have reconnected.
+      // Only the failed connection is closed, because the command's run for another name on its command line may
+      // already have reconnected.
       if ((await this.#shared.client?.catch(() => undefined)) === client) this.close()
       throw new GodwitError({ ...outcome.failure, meanwhile: CUT_SHORT })
     }

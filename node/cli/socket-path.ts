@@ -66,7 +66,8 @@ async function locateHere(flags: Flags, { cwd, env }: Io): Promise<PeerLocation>
 function mayMoveSocket(file: string): boolean {
   if (!existsSync(file)) return false
   try {
-    // NUL bytes and backslashes match too, because UTF-16 or escapes could hide the keys.
+    // NUL bytes and backslashes match too, because UTF-16 or escapes could hide `socket` or `dataDir` in the
+    // configuration file.
     return /socket|dataDir|\0|\\/i.test(readFileSync(file, 'latin1'))
   } catch {
     return true

@@ -42,7 +42,7 @@ const updater = new Updater({
     try {
       writeHolder(dataDir, false)
     } catch (error) {
-      // A full disk must not block a rollback.
+      // The failed write is only logged, because a full disk must not block a rollback.
       process.stderr.write(`${(error as Error).message}\n`)
     }
   },

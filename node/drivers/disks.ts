@@ -63,7 +63,7 @@ export type Disks<Handle = unknown> = {
    * the chunks that have arrived.
    */
   readonly foresee?: (vm: VmId, disks: DiskState) => void
-  /** Deletes the staged disks, and cancels a `stage` in progress. */
+  /** Deletes the disks that were staged (made in advance) for the VM, and cancels a `stage` in progress. */
   unstage(vm: VmId, done: Done<void>): void
   /**
    * Returns the path of the disk folder if it is not the folder that this host had before, as when its disk is not
@@ -90,8 +90,8 @@ export type Disks<Handle = unknown> = {
   readonly checkPoolChange?: (vm: VmId, name: string, pool: string | undefined, done: Done<void>) => void
   readonly usage?: (pool: string | undefined, done: Done<FolderUsage>) => void
   /**
-   * Whether the driver lists disks of the VM; kept copies do not count. Ask `lookUpDisks` before you conclude that disks
-   * are gone or safe, because their folder may not be mounted.
+   * Whether the driver lists disks of the VM. Disks that were kept here after the VM left do not count. Ask
+   * `lookUpDisks` before you conclude that disks are gone or safe, because their folder may not be mounted.
    */
   has(vm: VmId): boolean
   /** The images that the VM's disks were created from, in order; undefined when it has no disks here. */
@@ -124,14 +124,17 @@ export type Disks<Handle = unknown> = {
   archive(vm: VmId, label: string, details: KeptCopyDetails, done: Done<void>): void
   /** Lists the kept copies, the disks that stayed on this host after their VMs left, oldest first. */
   keptCopies(): KeptCopy[]
-  /** Stores the disks of a kept copy as images, synced, and reads its UEFI variables. */
+  /** Stores a kept copy (the disks that stayed here after their VM left) as synced images, and reads its UEFI variables. */
   captureKept(
     name: string,
     done: Done<{ disks: DiskState; variables: Uint8Array | undefined; writtenAtMs?: number }>,
   ): void
   /** Bytes that `dropKeptCopy` would free. */
   keptCopyBytes(name: string, done: Done<number>): void
-  /** Deletes a kept copy. It succeeds at once if the copy does not exist. */
+  /**
+   * Deletes a kept copy, the disks that stayed on this host after their VM left. It succeeds at once if the copy does
+   * not exist.
+   */
   dropKeptCopy(name: string, done: Done<void>): void
   /** Deletes a VM's disks. */
   remove(vm: VmId, done: Done<void>): void
@@ -237,7 +240,10 @@ export type FolderUsage = {
 export type StoreAccess = {
   /** Collects the names of all chunks that images need. */
   mark(done: Done<ChunkNames>): void
-  /** Deletes those of the images that nothing refers to. A later `mark` leaves them out. */
+  /**
+   * Deletes those of the images that nothing refers to. A later call of `mark`, which collects the chunks that images
+   * need, leaves them out.
+   */
   discard(images: readonly ImageId[]): void
   /** Collects garbage at once. */
   freeSpace(done: () => void): void
@@ -280,10 +286,13 @@ export type KeptCopyDetails = {
 }
 
 export type KeptCopy = KeptCopyDetails & {
-  /** The kept copy's name, which is unique on this host. */
+  /** The name of the kept copy (the disks that stayed after their VM left), which is unique on this host. */
   readonly name: string
   readonly vm: VmId
-  /** The images whose manifests the driver needs for the kept copy's disks. */
+  /**
+   * The images whose manifests the driver needs for this kept copy, which holds the disks that a VM has left on this
+   * host.
+   */
   readonly neededImages: readonly ImageId[]
 }
 

@@ -23,7 +23,10 @@ import { QEMU, driverOf, isOfProgram } from '../vm/runtimes.ts'
 import { poolIn } from '../vm/pools.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 
-/** Anything that holds a VM's spec as text: a record, a grant or the offer of a move. */
+/**
+ * Anything that holds a VM's spec as text: its record in a log, a host's permission (grant) to run it, or the offer of
+ * a move.
+ */
 type Stored = { readonly spec: string }
 type NameIn = (spec: VmSpec) => string | undefined
 
@@ -81,8 +84,8 @@ export class Drivers {
   }
 
   /**
-   * Returns the pool that a VM should be in. The grant is preferred, because a running guest still has the older spec
-   * of its start.
+   * Returns the storage pool that a VM should be in. The spec in the grant (this host's record that it may run the VM)
+   * is preferred, because a running guest still has the older spec of its start.
    */
   readonly poolOf: Granted['poolOf'] = (vm) => poolIn(this.#grantOf(vm) ?? this.#storedOf(vm))
 

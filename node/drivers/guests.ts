@@ -1,6 +1,7 @@
 /**
  * The part of a driver (driver.ts) that starts, finds and ends guests. Every implementation passes contract/cases.ts.
- * It knows nothing of grants: the reconciler (node/reconcile/) checks them before it calls `start`.
+ * It knows nothing of grants (this host's rights to run VMs): the reconciler (node/reconcile/) checks them before it
+ * calls `start`.
  */
 import type { VmId } from '../../protocols/ids.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
@@ -27,11 +28,14 @@ export type Machine = {
   readonly state: MachineState
   /** Why the guest is paused. A guest that is held at the source of its move keeps the reason that it had before. */
   readonly paused?: PauseReason
-  /** The id of the move attempt with which a held guest has arrived. Absent on the host where the guest ran before. */
+  /**
+   * The id of the move attempt that has brought a guest that is held (paused at both ends of its move). Absent on the
+   * host where the guest ran before.
+   */
   readonly arrived?: string
   /** Set if `inspect` found the guest paused by a move that an earlier process of this peer began, and has resumed it. */
   readonly wasStopped?: true
-  /** The guest's process on this host. */
+  /** The id of the guest's process on this host. */
   readonly pid?: number
   /**
    * The stored spec with which the guest was started, which also names its driver. Absent if an older release started

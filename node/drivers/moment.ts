@@ -31,7 +31,7 @@ export type Moment = {
    * the outcome that is passed to `go`. The driver limits how long a frozen or held guest waits.
    */
   readonly meet?: (stage: Stage, go: Done<void>) => void
-  /** Reports details of the capture before its result, if there are any. */
+  /** Reports details of the disk capture, if there are any, before the capture's result. */
   readonly taken?: (taken: Taken) => void
 }
 

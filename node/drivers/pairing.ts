@@ -25,8 +25,9 @@ export type Link = {
   /** Why the link is broken, as a message for the operator. */
   readonly why?: string
   /**
-   * The id of the copy for which the driver tracks every block that may differ. The tracking survives an orderly end of
-   * the guest. It is undefined after a crash, and after disks were grown, added or replaced.
+   * The id of the synchronous copy for which the driver tracks every block that may differ from the guest's disks. The
+   * tracking survives an orderly end of the guest. It is undefined after a crash, and after disks were grown, added or
+   * replaced.
    */
   readonly tracks: string | undefined
   readonly isFenced: boolean
@@ -48,22 +49,22 @@ export type CopyAddress = {
 /** The operations for synchronous copies on the VM's own host. */
 export type Links = {
   /**
-   * Returns a guest's link to its copy. Returns undefined if there is no guest, or `Guests.inspect` has not found it
-   * yet.
+   * Returns a guest's link to the synchronous copy of its disks. Returns undefined if there is no guest, or
+   * `Guests.inspect` has not found it yet.
    */
   of(vm: VmId): Link | undefined
   onChange(handler: (vm: VmId) => void): void
   /** Starts tracking the blocks that the guest writes, for this copy only. The link must be `alone`. */
   track(vm: VmId, copy: string, done: Done<void>): void
   /**
-   * Sends the tracked blocks to the copy. The guest keeps running, except for a short pause that is not reported.
-   * `done` gets the bytes sent once the link is `paired`. After a failure the link is `alone`, and the tracked blocks
-   * still cover the difference.
+   * Sends the tracked blocks to the guest's synchronous copy. The guest keeps running, except for a short pause that is
+   * not reported. `done` gets the bytes sent once the link to the copy is `paired`. After a failure the link is
+   * `alone`, and the tracked blocks still cover the difference.
    */
   pair(vm: VmId, address: CopyAddress, done: Done<number>): void
   /**
-   * Detaches the copy, so that the guest continues with its own disks even if the copy hangs. It cancels a `pair` in
-   * progress, and succeeds at once if the link is `alone`.
+   * Detaches the synchronous copy, so that the guest continues with its own disks even if the copy hangs. It cancels a
+   * `pair` in progress, and succeeds at once if the guest's link to the copy is in the state `alone`.
    */
   unpair(vm: VmId, done: Done<void>): void
   /**
@@ -81,16 +82,16 @@ export type Links = {
 export type Copy = {
   readonly vm: VmId
   readonly id: string
-  /** The recovery point from which the copy was made. */
+  /** The recovery point from which the standby's synchronous copy was made. */
   readonly point: Point
   /**
    * The time of the copy's content, by this host's wall clock: its last write while in sync, or else the time of its
    * point.
    */
   readonly atMs: number
-  /** The images whose manifests the driver needs for the copy's disks. */
+  /** The images whose manifests the driver needs for the synchronous copy's disks. */
   readonly neededImages: readonly ImageId[]
-  /** The images that the copy was made from, but does not need any more. */
+  /** The images that the synchronous copy of the VM's disks was made from, but does not need any more. */
   readonly outgrown?: readonly ImageId[]
 }
 
@@ -107,8 +108,8 @@ export type Copies = {
    */
   create(id: string, point: Point, done: Done<void>): void
   /**
-   * Opens the copy for writes from the peer `to`, and ends any earlier session. A copy is inconsistent while it catches
-   * up, so the driver also keeps its last consistent content until `settle`.
+   * Opens the synchronous copy of a VM's disks for writes from the peer `to`, and ends any earlier session. A copy is
+   * inconsistent while it catches up, so the driver also keeps its last consistent content until `settle`.
    */
   open(vm: VmId, to: PeerId, done: Done<CopyAddress>): void
   /**
@@ -117,26 +118,26 @@ export type Copies = {
    */
   settle(vm: VmId, session: string, done: Done<void>): void
   /**
-   * Durably stores UEFI variables that are newer than those of the copy's point. `promote` prefers them. Fails with
-   * NOT_FOUND unless the copy has this id.
+   * Durably stores UEFI variables that are newer than those in the recovery point from which the synchronous copy was
+   * made. `promote` prefers them. Fails with NOT_FOUND unless the copy has this id.
    */
   keepVariables(vm: VmId, id: string, variables: Uint8Array, done: Done<void>): void
   /**
-   * Fails if `promote` would fail, or if a file of the copy was deleted. An open copy would keep writing into a deleted
-   * file without an error.
+   * Fails if `promote` would fail, or if a file of the VM's synchronous copy was deleted. An open copy would keep
+   * writing into a deleted file without an error.
    */
   readonly check?: (vm: VmId, done: Done<void>) => void
-  /** Closes the copy, so that it accepts no more writes. Succeeds at once if the copy is not open. */
+  /** Closes the VM's synchronous copy, so that it accepts no more writes. Succeeds at once if the copy is not open. */
   close(vm: VmId, done: Done<void>): void
   /**
-   * Closes the copy, and atomically turns its last consistent content into the VM's disks. The result is as if
-   * `Disks.prepare` had made the disks from the copy's point, with these variables and with the copy's id as their
-   * origin. Fails with ILLEGAL_STATE if the VM has disks here.
+   * Closes the synchronous copy, and atomically turns its last consistent content into the VM's disks. The result is as
+   * if `Disks.prepare` had made the disks from the copy's recovery point, with these UEFI variables and with the copy's
+   * id as their origin. Fails with ILLEGAL_STATE if the VM has disks here.
    */
   promote(vm: VmId, variables: Uint8Array | undefined, done: Done<void>): void
   /**
-   * Stores the copy's current content as images, so that a move to this host finds their chunks here. The images may be
-   * inconsistent.
+   * Stores the current content of a VM's synchronous copy as images, so that a move to this host finds their chunks
+   * here. The images may be inconsistent.
    */
   capture(vm: VmId, done: Done<DiskState>): void
   remove(vm: VmId, done: Done<void>): void

@@ -32,8 +32,8 @@ export type Trial = Stamp & {
   /** The number of times that the updater has started since it began to switch this host to the new revision. */
   readonly starts?: number
   /**
-   * The state before the change, which must hold again afterwards: the ids of the running guests, and whether any other
-   * peer was connected.
+   * The host's state before its upgrade, which must hold again afterwards: the ids of the running guests, and whether
+   * any other peer was connected.
    */
   readonly before?: { readonly guests: readonly string[]; readonly isConnected: boolean }
   /**
@@ -49,7 +49,10 @@ export type Trial = Stamp & {
    */
   readonly interrupted?: Trial | undefined
   readonly fault?: Fault
-  /** Whether the peer that ordered the phase `keeping` holds the feature level back until it restarts. */
+  /**
+   * Whether the peer that ordered the phase `keeping`, which makes the upgrade permanent, holds the feature level back
+   * until it restarts.
+   */
   readonly holdsLevel?: boolean
 }
 
@@ -60,7 +63,7 @@ export type Trial = Stamp & {
 export type Fault = { readonly why: string; readonly isOfContact?: boolean }
 
 export type UpgradeRecord = {
-  /** The latest revision that has passed its trial on this host. */
+  /** The latest revision of the fleet of hosts to which this host has upgraded successfully. */
   readonly revision: number
   /**
    * The current state of the operating system, named as in `Setup.os`. It is absent while `upgrade.osCommand` changes

@@ -26,7 +26,7 @@ import { RESERVATION_EXPIRY } from './moves/host/reservations.ts'
 import { SITE_TIES } from './moves/host/site-ties.ts'
 import { DELETED_MOVES, FORWARDED_COMMANDS, UNRECORDED_ARRIVALS } from './moves/host/homes.ts'
 
-/** The pause between two attempts to resolve an interrupted job. */
+/** The pause between two attempts to resume or end a job that a restart of the peer has interrupted. */
 const LOOK_MS = 1_000
 
 /** The ids of the interrupted jobs. The list is computed once, because such jobs appear only when the peer starts. */
@@ -78,8 +78,8 @@ const FLEET_TRACING: Loop<Context> = {
   run(context) {
     const { role, state } = context.agreement.mesh
     const { clock, spans } = context.ports
-    // The first pass emits no spans, because the state that a peer reads from its log at startup has already been
-    // traced.
+    // The first run of this loop emits no tracing spans, because the state that a peer reads from its log at startup
+    // has already been traced.
     spans?.sawFleets(fleetsOf(state), tracing(context).hasBegun && role === 'leader', clock.wallMs())
     tracing(context).hasBegun = true
     return { restMs: Infinity }

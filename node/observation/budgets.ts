@@ -17,7 +17,7 @@ import type { SiteTraffic } from './site-traffic.ts'
 
 /** The interval between two readings of the traffic counts while data flows. At 80 Mbit/s, 1 MB passes in that time. */
 const COUNT_MS = 100
-/** The interval at which a waiting or interruptible transfer checks the budget. */
+/** The interval at which a waiting or interruptible transfer checks the sites' monthly traffic budgets. */
 const LOOK_MS = 250
 /**
  * The time after which a waiting download is retried anyway, because a peer that no budget holds back may have the data
@@ -59,7 +59,7 @@ export class Budgets {
     this.#tasks.stop()
   }
 
-  /** Returns the state of the budget that this peer's configuration sets. */
+  /** Returns the state of the monthly traffic budget that this peer's configuration sets. */
   own(): BudgetReport | undefined {
     const { budget } = this.#config
     if (budget === undefined) return undefined
@@ -82,7 +82,10 @@ export class Budgets {
     )
   }
 
-  /** Returns the budget of a site. If its peers report different budgets, returns the budget that is used up first. */
+  /**
+   * Returns the monthly traffic budget of a site. If its peers report different budgets, returns the budget that is
+   * used up first.
+   */
   of(site: string): BudgetReport | undefined {
     if (!this.isMetered(site)) return undefined
     const others = this.#reportsOfOthers(site).filter((each) => isCurrent(each, this.#clock.wallMs()))
@@ -105,13 +108,16 @@ export class Budgets {
     return ms > this.#clock.wallMs() ? ms : undefined
   }
 
-  /** Returns the site's name if its budget is spent, so that bulk data to and from the site must wait. */
+  /** Returns the site's name if its monthly traffic budget is spent, so that bulk data to and from the site must wait. */
   spent(site = this.#config.identity.site): string | undefined {
     if (this.of(site)?.state !== 'spent' || this.overdrawsUntilMs(site) !== undefined) return undefined
     return this.#mesh().sites[site]?.name ?? this.#config.identity.siteName
   }
 
-  /** Returns the name of the site whose spent budget holds back bulk data between this peer and `peer`, if any. */
+  /**
+   * Returns the name of the site whose spent monthly traffic budget holds back bulk data between this peer and `peer`,
+   * if any.
+   */
   readonly spentOn = (peer: PeerId): string | undefined => {
     const site = this.#mesh().peers[peer]?.site
     return site === undefined || site === this.#config.identity.site

@@ -39,7 +39,10 @@ export class Comparisons {
   readonly #deps: Dependencies
   readonly #tasks: Tasks
   readonly #asking = new SingleFlight()
-  /** How many changes of members and digests this peer had seen when it last compared them with each connected peer. */
+  /**
+   * How many changes of SWIM members and of the sites' summaries (digests) this peer had seen when it last compared
+   * them with each connected peer.
+   */
   readonly #compared = new Map<PeerId, number>()
   /**
    * The connected peers whose checksums of the gossiped state differed, and which this peer still has to ask for the
@@ -71,8 +74,8 @@ export class Comparisons {
   }
 
   /**
-   * Schedules a comparison with a peer that answers after it was gone or unknown, because either side may have missed
-   * gossip.
+   * Schedules a comparison of the gossiped state with a peer that answers after it was gone or unknown, because either
+   * side may have missed gossip.
    */
   returned(peer: PeerId): void {
     this.#tasks.soon('returned', RETURNED_MS, () => this.#ask(peer, false))

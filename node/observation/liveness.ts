@@ -76,7 +76,10 @@ export class Liveness {
   /** For each sleeping peer, the last time at which the logs had it as asleep. */
   readonly #sleptMs = new Map<PeerId, number>()
 
-  /** `returned` is called when a connected peer of a quiet mesh answers after it was gone or unknown. */
+  /**
+   * `returned` is called when a connected peer answers after it was gone or unknown. This applies to a quiet mesh, in
+   * which a peer probes only a few peers of other sites.
+   */
   constructor(ports: Ports, agreement: Agreement, returned: (peer: PeerId) => void) {
     const { clock, dice, transport } = ports
     this.#ports = ports

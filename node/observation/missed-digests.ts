@@ -33,8 +33,8 @@ type Dependencies = {
   /** Returns the sites whose next digest should have arrived. */
   overdue(): readonly string[]
   /**
-   * Accepts a fetched digest.
-   * @returns Whether the digest is newer than this peer's.
+   * Accepts a fetched digest, which is what a site publishes about its VMs and hosts.
+   * @returns Whether the digest is newer than the one that this peer has of that site.
    */
   receive(digest: Forwarded): boolean
   readonly rpc: Pick<Rpc, 'call'>

@@ -276,7 +276,7 @@ export class Observation {
     )
   }
 
-  /** Returns the stored digests of these sites, for a peer that has missed them. */
+  /** Returns the stored digests of these sites (their reports on their VMs and hosts), for a peer that has missed them. */
   forwardable(sites: readonly string[]): Forwarded[] {
     return forwardable(this.#reports, sites, this.#ports.clock.nowMs())
   }
@@ -316,7 +316,10 @@ export class Observation {
     )
   }
 
-  /** Returns a VM's epoch, as text, from the site's second newest digest. */
+  /**
+   * Returns a VM's ownership epoch, as text, from the second newest digest (summary of VMs and hosts) that the site has
+   * published.
+   */
   earlierEpoch(site: string, vm: VmId): string | undefined {
     return earlierEpoch(this.#reports, site, vm)
   }
@@ -337,8 +340,8 @@ export class Observation {
   /** Returns the VMs that gossip leaves out. `source` is a host of this site, or another site. */
   moreVms(source: string): { vms: ReadonlyMap<VmId, ReportedVm>; ageMs: number } | undefined {
     const digest = this.digest(source)?.digest
-    // If the digest lists all VMs, a stored list of further VMs is from a time when the site had more, so it is
-    // ignored.
+    // If the site's gossiped report (its digest) lists all VMs, a stored list of further VMs is from a time when the
+    // site had more, so it is ignored.
     if (digest !== undefined && digest.vmsTotal <= digest.vms.length) return undefined
     const answer = this.#moreVms.get(source)
     return answer && { vms: answer.vms, ageMs: Math.round(this.#ports.clock.nowMs() - answer.atMs) }
@@ -359,7 +362,10 @@ export class Observation {
     )
   }
 
-  /** Returns the time by most peers' clocks. Limited sites have no say, because they could prolong tokens and rights. */
+  /**
+   * Returns the time by most peers' clocks. Sites with limited rights have no say, because they could prolong tokens
+   * and rights.
+   */
   time(): MeshTime {
     const { state } = this.#deps.agreement.mesh
     const clocks = this.#clocksOf((peer) => peer in state.peers && isTrusted(state, peer))
@@ -397,7 +403,7 @@ export class Observation {
     return this.#judge('sample', () => {
       const sent = sample.decode(frame)
       const vms = sent.vms.map(this.#deps.addCauses)
-      // An unchanged sample is not copied, because simulated peers share it.
+      // An unchanged telemetry sample is not copied, because simulated peers share it.
       const received = vms.every((vm, at) => vm === sent.vms[at]) ? sent : { ...sent, vms }
       const before = this.#reports.samples.get(received.author)?.value
       const verdict = receiveSample(this.#reports, received, { ...this.#arrivalFrom(from), ownSite })
@@ -471,8 +477,9 @@ export class Observation {
   }
 
   /**
-   * Whether all peers should hold the digest that this peer last published. This peer ranks its own digests as every
-   * peer does. So if it holds another digest, such as a former leader's, the other peers do too.
+   * Whether all peers should hold the digest (the site's report on its VMs and hosts) that this peer last published.
+   * This peer ranks its own digests as every peer does. So if it holds another digest, such as a former leader's, the
+   * other peers do too.
    */
   #isHeldByAll(): boolean {
     const held = this.#reports.digests.get(this.#config.identity.site)

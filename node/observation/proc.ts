@@ -53,7 +53,10 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
       return { totalBytes: 0, freeBytes: 0 }
     }
   }
-  /** Returns the values that both a sample and the history's counters contain. */
+  /**
+   * Returns the host's memory, disk and network usage, which both a sample of its load and the counters of its load
+   * history contain.
+   */
   const usage = () => {
     const memory = parseMemory(read('meminfo'))
     const { totalBytes, freeBytes } = disk()
@@ -103,7 +106,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
           Object.entries(networkInterfaces()).map(([name, all]) => [name, cidrs(all)]),
         )
       } catch {
-        // A sandbox may forbid netlink sockets.
+        // A failure to list the network interfaces is tolerated, because a sandbox may forbid netlink sockets.
         return undefined
       }
     },

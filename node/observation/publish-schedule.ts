@@ -37,13 +37,19 @@ export type Schedule = {
 }
 type Beat = {
   readonly periodMs: number
-  /** The shortest time between two publications. */
+  /** The shortest time between two publications of the peer's telemetry sample, or of the site's summary (digest). */
   readonly minMs: number
   lastMs: number
   nextMs: number
-  /** The time at which a pending change is to be published, or Infinity if no change is pending. */
+  /**
+   * The time at which a pending change of the host's sample or the site's digest is to be published, or Infinity if no
+   * change is pending.
+   */
   changeMs: number
-  /** The time until which the digests so far have used up the site's share of the bandwidth. */
+  /**
+   * The time until which the digests (the site's published summaries) sent so far have used up the site's share of the
+   * bandwidth.
+   */
   paidMs: number
   spacingMs: number
   sequence: number
@@ -52,7 +58,10 @@ type Beat = {
 export type Event =
   /** A tick comes at least every HURRY_MS. `isLeader` says whether this peer leads its site's group. */
   | { readonly kind: 'tick'; readonly nowMs: number; readonly isLeader: boolean }
-  /** The content of the sample and the digest has changed, or with `only` that of the digest alone. */
+  /**
+   * The content of this peer's telemetry sample and of its site's digest (the summary of its VMs and hosts) has
+   * changed, or with `only` that of the digest alone.
+   */
   | { readonly kind: 'changed'; readonly nowMs: number; readonly only?: 'digest' }
   | {
       readonly kind: 'fleets'
@@ -117,7 +126,8 @@ export function step(schedule: Schedule, event: Event, dice: Dice): Effect[] {
     }
     return []
   }
-  // The digest of a follower stays due, so a new leader publishes one at its next tick.
+  // Only the leader publishes the site's digest (its summary of VMs and hosts). On a follower the digest stays due, so
+  // a new leader publishes one at its next tick.
   const beats = event.isLeader ? (['sample', 'digest'] as const) : (['sample'] as const)
   return beats.flatMap((kind) => {
     const beat = schedule[kind]
@@ -125,7 +135,8 @@ export function step(schedule: Schedule, event: Event, dice: Dice): Effect[] {
     if (!isTime && event.nowMs < beat.changeMs) return []
     beat.lastMs = event.nowMs
     beat.changeMs = Infinity
-    // An early digest may turn out unchanged and not be sent, so it does not delay the regular digest here.
+    // A digest (the site's report to the mesh) that is due early may turn out unchanged and not be sent, so it does not
+    // delay the regular digest here.
     if (isTime || kind === 'sample') beat.nextMs = event.nowMs + varied(beat.periodMs, dice)
     return [{ kind, sequence: ++beat.sequence, early: !isTime }]
   })
@@ -149,8 +160,8 @@ const spacingOf = (bytes: number, sites: number): number =>
   )
 
 /**
- * Encodes a sample, leaving out jobs and then VMs until it fits a frame. Operators can see all of them on this peer
- * itself.
+ * Encodes this host's telemetry sample, leaving out jobs and then VMs until it fits a frame. Operators can see all of
+ * them on this peer itself.
  */
 export const frameOfSample = (full: Sample): Uint8Array =>
   fitting(sample, full, (each) =>

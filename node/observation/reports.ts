@@ -20,7 +20,7 @@ export type Reports = {
   readonly digests: Map<string, Received<Report>>
   /** The second newest digest of each site. */
   readonly earlierDigests: Map<string, Report>
-  /** A counter that rises whenever a new version of a digest is accepted. */
+  /** A counter that rises whenever a new version of a site's digest (its summary of VMs and hosts) is accepted. */
   changes: number
 }
 /** A digest as it arrived. A compact digest is unpacked when it is first read. */
@@ -29,7 +29,10 @@ type Report = Pick<Digest, 'author' | 'life' | 'sequence' | 'site' | 'term' | 'w
   readonly leaderless?: boolean
   readonly quiet?: boolean
   readonly frame?: Uint8Array
-  /** The unpacked digest: undefined until it is first read, and null if it cannot be unpacked. */
+  /**
+   * The site's unpacked digest (its report on its VMs and hosts): undefined until it is first read, and null if it
+   * cannot be unpacked.
+   */
   digest?: Digest | null
 }
 export type SeenDigest = {
@@ -84,8 +87,8 @@ export function receiveCompactDigest(reports: Reports, frame: Uint8Array, arriva
 
 function receiveReport(reports: Reports, report: Report, arrival: Arrival): Verdict {
   const last = reports.digests.get(report.site)?.value
-  // A host that reports a missing leader may itself have been cut off. The term then stays the same, so between its
-  // digest and the leader's, the later arrival wins.
+  // A host that reports a missing leader may itself have been cut off. The Raft term then stays the same, so between
+  // its digest (its report on the site) and the leader's, the later arrival wins.
   const isDisputed = (last?.leaderless ?? false) !== (report.leaderless ?? false)
   const order = ({ leaderless, life, quiet, sequence, term, wallMs = 0 }: Report, atMs: number): number[] => [
     term,
@@ -93,7 +96,8 @@ function receiveReport(reports: Reports, report: Report, arrival: Arrival): Verd
     Number(leaderless ?? false),
     life,
     sequence,
-    // A digest with refreshed load repeats the previous sequence number, so its wall time breaks the tie.
+    // A site's summary (digest) in which only the load was refreshed repeats the previous sequence number, so its wall
+    // time breaks the tie.
     quiet === true ? wallMs : 0,
   ]
   const verdict = keepNewest(reports.digests, report.site, report, arrival, order)
@@ -104,8 +108,8 @@ function receiveReport(reports: Reports, report: Report, arrival: Arrival): Verd
 }
 
 /**
- * Returns a number that identifies a digest. It is the same on all peers that hold the digest, even with refreshed
- * load.
+ * Returns a number that identifies a digest, which is what a site publishes about its VMs and hosts. The number is the
+ * same on all peers that hold the digest, even if its load figures were refreshed.
  */
 export const versionOf = ({ life, sequence, term }: Pick<Report, 'life' | 'sequence' | 'term'>): number =>
   weightOf(weightOf(life, sequence), term)
@@ -202,8 +206,8 @@ export function digestOf(
   if (last === undefined || digest === undefined) return undefined
   const ageMs = nowMs - last.atMs
   const { author, everyMs, quiet } = last.value
-  // If the digest's author is gone, the site's next leader publishes at once. So an unreachable author means that a
-  // digest is missing.
+  // If the author of a site's digest (its report on VMs and hosts) is gone, the site's next leader publishes at once.
+  // So an unreachable author means that a digest is missing.
   const isMissing = !isReachable(author) || (quiet !== true && ageMs > 3 * everyMs)
   return { digest, ageMs, stale: ageMs > STALE_MS && isMissing }
 }

@@ -65,7 +65,10 @@ export type MonthTraffic = {
   /** The bytes of all hosts of the site, by purpose. */
   readonly bytes: ByPurpose
   readonly totalBytes: number
-  /** The total at the end of the month, if the site goes on as usual. Undefined in a host's first minutes. */
+  /**
+   * The site's total traffic with other sites at the end of the month, if the site goes on as usual. Undefined in a
+   * host's first minutes.
+   */
   readonly forecastBytes: number | undefined
   /** The bytes of this host alone, by purpose. */
   readonly ownBytes: ByPurpose
@@ -96,7 +99,7 @@ export class SiteTraffic {
     this.#site = site
     this.#tasks = new Tasks(ports.clock)
     const [found] = ports.store.recovered(key('traffic'))
-    // Damaged counts must not keep a peer from starting.
+    // Damaged traffic counts are ignored, because they must not keep a peer from starting.
     const read = found && answerOf(stored, ok(found[1]))
     this.#months = read?.ok ? read.value.months : { current: newMonth(monthAt(ports.clock.wallMs())) }
     this.#lateMs = (read?.ok ? read.value.lateMs : undefined) ?? 0
@@ -148,7 +151,7 @@ export class SiteTraffic {
     addToPeriods(this.#periods, fresh, 0)
   }
 
-  /** Returns this host's counts for its sample. */
+  /** Returns this host's traffic counts for its telemetry sample. */
   report(): NonNullable<Sample['traffic']> {
     const { month, own } = this.#months.current
     const bytesPerHour = usualBytesPerHour(this.#periods)
@@ -158,7 +161,7 @@ export class SiteTraffic {
   #count(ranMs: number): void {
     const { clock, meter } = this.#ports
     this.#months = turnTo(this.#months, monthAt(clock.wallMs() - this.#lateMs))
-    // Before the start, the hosts of the site are not known.
+    // No traffic is counted before the start, because the hosts of the site are not known yet.
     if (!this.#isStarted) return
     this.#followBillingDay()
     const { current } = this.#months
@@ -193,7 +196,7 @@ export class SiteTraffic {
     if (report === undefined || Math.abs(report.month - month) === 1) return
     const known = others[host]?.bytes
     if (known === undefined && Object.keys(others).length >= SITE_PEERS_MAX) return
-    // Keep the higher count, because a host reports less after a crash.
+    // Keep the higher count of the host's traffic in this month, because a host reports less after a crash.
     const bytes = PURPOSES.map((_, at) => Math.max(report.bytes[at] ?? 0, known?.[at] ?? 0))
     others[host] = { bytes, bytesPerHour: report.bytesPerHour ?? 0 }
   }
@@ -203,7 +206,10 @@ export class SiteTraffic {
     return named(Object.values(others).reduce((all, { bytes }) => sum(all, bytes), own))
   }
 
-  /** Writes the counts. The write is neither synced nor retried, because the next write has all counts again. */
+  /**
+   * Writes the site's traffic counts to the store. The write is neither synced nor retried, because the next write has
+   * all counts again.
+   */
   #save(): void {
     const { clock, store } = this.#ports
     this.#saved = { atMs: clock.nowMs(), bytes: totalOf(this.#siteBytes()) }

@@ -9,9 +9,9 @@ export type Month = {
   month: number
   /** The time for which this peer has run in the month. */
   ranMs: number
-  /** The bytes of this host, in the order of PURPOSES. */
+  /** This host's traffic in the month, in bytes, in the order of PURPOSES. */
   own: number[]
-  /** The bytes of the site's other hosts, as last reported. */
+  /** The month's traffic of the site's other hosts in bytes, as last reported. */
   others: Record<PeerId, { bytes: number[]; bytesPerHour?: number }>
 }
 /** The current month and, in `left`, the month that was current before, in case the clock returns to it. */
@@ -23,7 +23,8 @@ const MONTH_MS_MAX = 31 * 86_400_000
 export function turnTo(months: Months, month: number): Months {
   const { current, left } = months
   if (month === current.month) return months
-  // The clock was far ahead, and what was counted meanwhile belongs to the present.
+  // If the clock was far ahead and has been set right, the traffic that was counted meanwhile moves to the present
+  // month.
   if (left !== undefined && month >= left.month && month <= left.month + 1 && current.month > month + 1)
     return {
       current: month === left.month ? { ...left, own: sum(left.own, current.own) } : { ...current, month },

@@ -113,7 +113,10 @@ export class Groups {
     this.#tasks.nowAndEvery(PLACE_COPIES_MS, () => this.#copyPlacement.update())
   }
 
-  /** Calls `done` once both groups have a leader, or after READY_MS, but never after `stop`. */
+  /**
+   * Calls `done` once the mesh's and the site's Raft groups both have a leader, or after READY_MS, but never after
+   * `stop`.
+   */
   whenLed(done: () => void): void {
     const { mesh, site } = this.agreement
     this.#tasks.until(
@@ -218,7 +221,8 @@ export class Groups {
       mayVote: (from, group, generation) => {
         const { mesh } = this.agreement
         if (group.name !== mesh.name) return permissions.mayVote(from, group)
-        // A peer whose site was limited to its own log a moment ago still has to hand its vote over.
+        // A peer whose site was limited to its own log a moment ago may still vote in the mesh's group while it is a
+        // member, because it has yet to hand its vote over.
         if (generation === mesh.generation) return authority.trusts(from) || mesh.isMember(from)
         return authority.accepts(from, generation)
       },
@@ -228,8 +232,8 @@ export class Groups {
   }
 
   /**
-   * Returns each site's feature level if the mesh has a fleet of hosts. The mesh's level then waits even for sites that
-   * are cut off, because a halted peer could not read its next revision.
+   * Returns each site's feature level if the mesh has a fleet of hosts. Raising the mesh's level then waits even for
+   * sites that are cut off, because a peer that halts at an unknown level could not read the fleet's next revision.
    */
   #levelsOfSites(): number[] {
     const { state } = this.agreement.mesh

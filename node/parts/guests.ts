@@ -211,8 +211,8 @@ export class Guests {
   }
 
   /**
-   * Starts the components. Calls `done` once the guests that are already running are found, or the search has timed
-   * out.
+   * Starts the components that manage this host's VMs. Calls `done` once the guests that are already running are found,
+   * or the search has timed out.
    */
   start(done: () => void): void {
     this.pairs.host.start()
@@ -274,7 +274,10 @@ export class Guests {
     ]
   }
 
-  /** Yields the images of the moves, disks, kept copies and recovery points of the selected VMs on this host. */
+  /**
+   * Yields the images of the moves, disks, kept copies (disks that a VM has left behind) and recovery points of the
+   * selected VMs on this host.
+   */
   *imagesOfVms(isWanted: (vm: VmId) => boolean): Generator<ImageId> {
     const { disks } = this.#ports.drivers
     for (const { images, vm } of this.moves.sent()) if (isWanted(vm)) yield* images
@@ -291,8 +294,8 @@ export class Guests {
   }
 
   /**
-   * Returns the images that the VM's disks, or its copy on this host, were made from and no longer need. A newer grant
-   * may name them again.
+   * Returns the images that the VM's disks, or its synchronous copy on this host, were made from and no longer need. A
+   * newer grant (the record that lets this host run the VM) may name them again.
    */
   outgrown(vm: VmId): readonly ImageId[] {
     const own = this.#ports.drivers.disks.outgrown?.(vm) ?? []
@@ -391,7 +394,10 @@ export class Guests {
     }
   }
 
-  /** Returns the evidence by which a peer whose data folder was replaced confirms the grants in that folder. */
+  /**
+   * Returns the evidence by which a peer whose data folder was replaced confirms the grants (its rights to run VMs)
+   * that are stored in that folder.
+   */
   #evidence(): Evidence {
     const { agreement, changed } = this.#deps
     const { peer: self, site } = this.#identity
@@ -447,8 +453,8 @@ export class Guests {
   }
 
   /**
-   * Returns the epoch of a record that ends older grants of the VM: its home at another site, or its deletion by
-   * another host of this site.
+   * Returns the epoch of a record that ends older grants (permissions to run the VM). That record says that the VM
+   * belongs to another site, or that another host of this site has deleted it.
    */
   #endedUnder(vm: VmId): Epoch | undefined {
     const { mesh, site } = this.#deps.agreement

@@ -62,7 +62,7 @@ const INDEXED_MS = 30_000
 
 export class Images {
   readonly blocks: Blocks | undefined
-  /** Calls `done` when new images have their block lists, or after INDEXED_MS. */
+  /** Calls `done` when new images have their lists of block fingerprints, or after INDEXED_MS. */
   readonly whenIndexed: (done: () => void) => void
   readonly retention: Retention
   readonly publications: Publications

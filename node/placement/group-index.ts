@@ -25,8 +25,8 @@ export function vmsByGroup({ vms }: SiteState): Index {
 }
 
 /**
- * Returns at least the VMs that `together` binds to a VM with these ties, directly or transitively, and all VMs that
- * share a group with any of them.
+ * Returns at least the VMs that `together` binds, directly or transitively, to a VM with the `apart` and `together`
+ * rules in `ties`, and all VMs that share a placement group with any of them.
  */
 export function vmsAround(site: SiteState, ties: readonly Tie[]): SiteVm[] {
   const index = vmsByGroup(site)
@@ -41,7 +41,7 @@ export function vmsAround(site: SiteState, ties: readonly Tie[]): SiteVm[] {
   return [...new Set([...groups].flatMap((group) => index.get(group) ?? []))]
 }
 
-/** Groups VMs by the `group` of their ties, regardless of the tie's `kind` and `by`. */
+/** Groups VMs by the `group` of their `apart` and `together` rules, regardless of each rule's `kind` and `by`. */
 export function byGroup<Vm extends { readonly spec: string }>(vms: readonly Vm[]): Map<string, Vm[]> {
   const groups = new Map<string, Vm[]>()
   for (const vm of vms)

@@ -18,20 +18,26 @@ import { whyPortTaken } from './taken-ports.ts'
 export type Follower = Omit<Supposed, 'host'>
 
 export type Circumstances = PlacementPreferences & {
-  /** Selects the hosts that the VM may get; all hosts if absent. Its followers may get any host. */
+  /**
+   * Selects the hosts that the VM may get; all hosts if absent. The members of its placement group that move after it
+   * may get any host.
+   */
   readonly allows?: (host: PeerId) => boolean
   /** The hosts to try first. The VM goes to another host only if none of these accepts it. */
   readonly preferred?: readonly PeerId[]
   /** The VMs that will move after this VM, so its destination needs capacity for them too. */
   readonly followers?: readonly Follower[]
   /**
-   * Whether this is a failover. Rather than stay down, the VM is then placed without capacity for its followers, and if
-   * necessary breaks the rules that a failover may break.
+   * Whether this is a failover. Rather than stay down, the VM is then placed without capacity for the VMs of its group
+   * that move after it, and if necessary breaks the rules that a failover may break.
    */
   readonly isFailover?: boolean
 }
 
-/** The most trial placements of followers for one answer. Each trial reads all VMs of the site. */
+/**
+ * The most trial placements of a VM's followers (the VMs of its group that move after it) for one placement request.
+ * Each trial reads all VMs of the site.
+ */
 const TRIALS_MAX = 64
 
 export const placeMember = (request: PlaceRequest, hosts: readonly Host[], given: Circumstances): Placement =>
@@ -61,7 +67,8 @@ export function* placingMember(
       const why = whyNotBeside(vm, requests, host)
       if (why !== undefined) vetoes.set(host.id, why)
     }
-    // Followers that choose among hosts, or count against one `max`, have to be placed in turn.
+    // The VMs that move after this VM have to be placed in turn if they choose among hosts, or count against the `max`
+    // of one placement rule.
     const isSettled =
       sharing.length === after.length && after.flatMap(tiesOf).every(({ max = 1 }) => max === 1)
     const near = allowed.filter(({ id }) => preferred.includes(id))
@@ -82,7 +89,7 @@ export function* placingMember(
   return alone.ok ? alone : yield* attempt({ ...asked, isLastResort: true }, [])
 }
 
-/** Returns why the host cannot also take the followers that must share a host with `first`. */
+/** Returns why the host cannot also take `followers`, the VMs that move after `first` and must share a host with it. */
 function whyNotBeside(
   first: PlaceRequest,
   followers: readonly PlaceRequest[],

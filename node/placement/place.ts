@@ -66,8 +66,8 @@ export function verdictsOn(
 ): { host: Host; verdict: Verdict; cause?: Cause }[] {
   const vm = newcomer(request, hosts)
   const snapshot = outline(request, hosts)
-  // The filters decide where the VM may part from its group, or break a rule in a failover, so the planner does not get
-  // those hard ties.
+  // The host filters decide where the VM may part from its `together` group, or break an `apart` rule in a failover, so
+  // the planner does not get those hard rules.
   const ties = rulesOf(request).ties.filter((tie) => {
     if (tie.kind === 'apart' && request.isLastResort !== true) return true
     return (

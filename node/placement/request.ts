@@ -19,8 +19,8 @@ export type PlaceRequest = Demand & {
   /** The VMs that will move after this VM, so that its `together` rules ignore where they are. */
   readonly following?: readonly VmId[]
   /**
-   * Whether the request is for a move. The source has then checked `together` by site, because only the source knows
-   * which members follow.
+   * Whether the request is for a move. The move's source has then checked the `together` rules that keep VMs at one
+   * site, because only the source knows which other VMs will follow.
    */
   readonly isMove?: boolean
   /** Whether `vm create` makes the VM, so that it comes neither from another host nor from a recovery point. */

@@ -113,8 +113,8 @@ const ofSite = derived(({ site }: Logs) => ({
 const NO_VMS: SiteVm[] = []
 
 /**
- * Returns the placement groups that a tie refers to. A site may have thousands of groups, so they are computed on
- * demand.
+ * Returns the placement groups that an `apart` or `together` rule refers to. A site may have thousands of groups, so
+ * they are computed on demand.
  */
 function groupsWith(logs: Logs, tie: Tie): Groups {
   if (isBySite(tie)) return ofMesh(logs)
@@ -123,8 +123,8 @@ function groupsWith(logs: Logs, tie: Tie): Groups {
 }
 
 /**
- * Returns the other members of a tie's group, and the host's `place` for that tie: the host itself, its label value, or
- * its site.
+ * Returns the other VMs in the group of a tie (an `apart` or `together` rule), and the host's `place` for that rule:
+ * the host itself, its label value, or its site.
  */
 export function groupAt(
   host: Host,
@@ -139,7 +139,8 @@ export function groupAt(
 
 export function whyTied(host: Host, request: PlaceRequest): Words | undefined {
   const { following = [], id = '', isLastResort, isMove } = request
-  // For a VM that is already in this site, a rule by site rates all hosts alike, so it is skipped.
+  // For a VM that is already in this site, an `apart` or `together` rule that compares sites rates all of the site's
+  // hosts alike, so that rule is skipped.
   const isHome = host.logs?.site.vms[id] !== undefined
   return firstDefined(rulesOf(request).ties, (tie) => {
     if (isBySite(tie) && (isHome || (isMove && tie.kind === 'together'))) return undefined
@@ -157,8 +158,8 @@ export function whyTied(host: Host, request: PlaceRequest): Words | undefined {
 export type Points = { readonly rule: string; readonly points: number }
 
 /**
- * Returns a host's points from `prefer`, from soft ties by site, and for holding the VM's replicas. The planner scores
- * the ties by host and by label.
+ * Returns a host's placement points from `prefer`, from soft `apart` and `together` rules by site, and for holding the
+ * VM's replicas. The planner scores such rules by host and by label.
  */
 export function pointsAt(host: Host, request: Pick<PlaceRequest, 'id' | 'rules' | 'spec'>): Points[] {
   const { prefer, ties } = rulesOf(request)

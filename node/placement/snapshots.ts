@@ -39,7 +39,10 @@ export const snapshotHost = ({ available, capacity, committed, id, name, why }: 
   labels: capacity.labels,
 })
 
-/** Translates ties for the planner. Ties by site are left out, because no step inside a site affects them. */
+/**
+ * Translates a VM's `apart` and `together` rules for the planner. Rules that compare sites are left out, because no
+ * step inside a site affects them.
+ */
 export const plannedTies = (ties: readonly WrittenTie[]): Tie[] =>
   ties
     .filter((tie) => !isBySite(tie))
@@ -100,7 +103,7 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
     const key = JSON.stringify([needsOf(spec), spec.labels, spec.devices, spec.protect, require, prefer])
     const like = alike.get(key) ?? newcomer({ ...request, id: undefined, rules: { require, prefer } }, all)
     alike.set(key, like)
-    // Two guests cannot share a port or device of one host, so ports and devices become `apart` ties.
+    // Two guests cannot share a port or device of one host, so ports and devices become `apart` placement rules.
     const ports = record.wanted === 'running' ? portsOf(record) : []
     vms.push({
       ...like,

@@ -33,7 +33,10 @@ export type ActionPorts = DiskChangePorts & {
   readonly grants: Grants
   readonly pendingWork: PendingWork
   plan(local: LocalVm): Operation
-  /** Returns the grant's pending disk update (`renewal`), or undefined once it has been applied to the disks. */
+  /**
+   * Returns the pending disk update (`renewal`) in the grant, the record that lets this host run the VM, or undefined
+   * once the update has been applied to the disks.
+   */
   renewalOf(local: LocalVm): Renewal | undefined
 }
 
@@ -42,8 +45,9 @@ export type ShutdownPorts = Pick<ActionPorts, 'guests' | 'pendingWork'>
 type Action = (local: LocalVm, ports: ActionPorts) => Routine
 
 /**
- * Describes the copy of the disks that stays on this host. If the disks were captured for a move under this grant, they
- * have not changed since, so their content is the images that this host's promise for that move names.
+ * Describes the copy of the disks that stays on this host. If the disks were captured for a move in the epoch in which
+ * this host holds the VM, they have not changed since. Their content is then the images that this host recorded for
+ * that move, in its promise not to run the VM again.
  */
 function keptCopyDetails({ grant, moveNote, promise }: LocalVm, { clock }: ActionPorts): KeptCopyDetails {
   const isLast =
@@ -196,9 +200,9 @@ export function guestBegan(
 }
 
 /**
- * Returns the images that are needed to make the grant's disks. Disks that are on this host already, as the VM's own or
- * as its synchronous copy, may no longer need their images after a merge. Those images may be gone from all peers, so
- * they are never requested.
+ * Returns the images that are needed to make the disks named in the VM's grant (this host's right to run it). Disks
+ * that are on this host already, as the VM's own or as its synchronous copy, may no longer need their images after an
+ * overlay merge. Those images may be gone from all peers, so they are never requested.
  */
 function grantedImages({ grant, vm }: LocalVm, { deps, disks }: ActionPorts): DiskState {
   if (grant === undefined) return []
@@ -208,8 +212,8 @@ function grantedImages({ grant, vm }: LocalVm, { deps, disks }: ActionPorts): Di
 }
 
 /**
- * Whether the grant's disks must come from this host's synchronous copy. The images of such a grant lack what the guest
- * has written since the copy was made.
+ * Whether the disks named by the VM's grant (its permission to run here) must come from this host's synchronous copy.
+ * The images of such a grant lack what the guest has written since the copy was made.
  */
 const isFromCopy = (grant: Grant, deps: ActionPorts['deps']): boolean =>
   grant.origin?.isCopy === true || deps.hasTakenCopy(grant)
@@ -245,7 +249,8 @@ function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Rou
   const { vm, grant } = local
   const origin = grant?.origin
   if (grant !== undefined && !disks.has(vm) && isFromCopy(grant, deps)) {
-    // The grant may have more disks than the synchronous copy, and the images of those disks have not been fetched yet.
+    // The VM's grant (this host's permission to run it) may name more disks than the synchronous copy has, and the
+    // images of those disks have not been fetched yet.
     local.hasImages = false
     return yield* steps.wait<void>(vm, 'copy.promote', (done) => deps.promoteCopy(grant, done))
   }
@@ -259,7 +264,10 @@ function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Rou
   yield* waitFor((done) => disks.prepare(vm, sourcesOf(grant), done, variables, origin.id))
 }
 
-/** Makes the disks that the grant names, if the VM was never started on this host or its disks here are stale. */
+/**
+ * Makes the disks that the VM's grant (its permission to run on this host) names, if the VM was never started on this
+ * host or its disks here are stale.
+ */
 export function* makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch): Routine {
   if (match === 'current') return
   if (areOutOfReach(match)) refuse({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST.why })
@@ -277,8 +285,8 @@ export function* prepareCopy(local: LocalVm, ports: ActionPorts, match: DiskMatc
 }
 
 /**
- * Deletes the VM's remaining files, and then its grant. The grant goes last, because after a crash it is the only sign
- * that files are left.
+ * Deletes the VM's remaining files, and then its grant, the record that entitles this host to run it. The grant goes
+ * last, because after a crash it is the only sign that files are left.
  */
 function* endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts): Routine {
   yield* attempt(waitFor((done) => guests.forget(local.vm, done)))

@@ -27,7 +27,10 @@ import type { Events } from '../base/events/event-log.ts'
 import { areDisksOf } from '../vm/disk-state.ts'
 import { keeping, keptIn, type LocalVm, NO_FAILURES } from './local-vm.ts'
 
-/** Loads the grants, promises, arrivals and move notes that were on disk when the store was opened. */
+/**
+ * Loads the records that were on disk when the store was opened: grants (rights to run a VM), promises never to run a
+ * VM again under an epoch, and the records of incoming and outgoing moves.
+ */
 export function recover(store: Store, local: (vm: VmId) => LocalVm): void {
   for (const [, value] of store.recovered(key('grant'))) {
     const grant = grantRecord.decode(value)
@@ -44,7 +47,7 @@ export function recover(store: Store, local: (vm: VmId) => LocalVm): void {
   }
   for (const [, value] of store.recovered(key('move'))) {
     const note = moveNote.decode(value)
-    // The shutdown that a move has asked for may end after the restart.
+    // `isPoweringOff` is restored, because a guest shutdown that a move has asked for may end after the peer's restart.
     Object.assign(local(note.vm), { moveNote: note, isPoweringOff: note.stoppedAtMs !== undefined })
   }
 }
@@ -54,9 +57,12 @@ type Ports = {
   /** Writes and syncs the operations, with a deadline. `done` is not called once the peer has stopped. */
   write(vm: VmId, ops: readonly Op[], done: Done<void>): void
   readonly events: Events
-  /** Whether the disks that a grant names are on this host. */
+  /** Whether the disks that a grant (the record that lets this host run a VM) names are on this host. */
   hasDisks(grant: Grant): boolean
-  /** Called after the write of a grant has succeeded or failed, and after a promise was deleted. */
+  /**
+   * Called after the write of a grant (the right to run a VM) has succeeded or failed, and after a promise not to run
+   * the VM again was deleted.
+   */
   written(local: LocalVm, outcome: Outcome<void>): void
 }
 
@@ -68,7 +74,7 @@ export class Grants {
     this.#ports = ports
   }
 
-  /** Whether no grant is being written. */
+  /** Whether no grant (this host's right to run a VM) is being written to disk. */
   get isSettled(): boolean {
     return this.#writing.size === 0
   }
@@ -77,7 +83,10 @@ export class Grants {
     return this.#writing.has(vm)
   }
 
-  /** Writes a grant to disk. Does nothing during another write for the VM, because reconciliation calls it again. */
+  /**
+   * Writes a grant (this host's right to run a VM) to disk. Does nothing during another write for the VM, because
+   * reconciliation calls it again.
+   */
   save(local: LocalVm, terms: Grant, saved?: () => void): void {
     const { vm } = local
     const rest = local.grant === undefined ? local.arrival?.rest : undefined
@@ -94,7 +103,10 @@ export class Grants {
     })
   }
 
-  /** Writes the grant again if the state of the guest or disks that it records has changed. */
+  /**
+   * Writes the VM's grant (the record that entitles this host to run it) again if the state of the guest or disks that
+   * it records has changed.
+   */
   update(local: LocalVm): void {
     const { grant } = local
     if (grant === undefined) return
@@ -108,7 +120,10 @@ export class Grants {
       this.save(local, grant)
   }
 
-  /** Whether disks were made that the grant does not record yet. No guest starts on them until the grant records them. */
+  /**
+   * Whether disks were made that the VM's grant (this host's stored right to run it) does not record yet. No guest
+   * starts on them until the grant records them.
+   */
   hasUnrecordedDisks({ grant }: LocalVm): boolean {
     return grant !== undefined && grant.made !== true && this.#ports.hasDisks(grant)
   }
@@ -118,7 +133,8 @@ export class Grants {
     if (isOfNewEpoch(local, grant)) {
       const { vm, name, epoch } = grant
       this.#ports.events.record('vm-granted', { vm, name, epoch: printEpoch(epoch) })
-      // Failures and a shutdown under the old grant say nothing about the new grant.
+      // The VM's failures and shutdown are forgotten, because they happened under its old grant (this host's right to
+      // run it) and say nothing about the new grant.
       Object.assign(local, { ...NO_FAILURES, hasImages: false, ...keptIn(grant) })
     }
     // A new disk update from the VM's fleet resets the VM's failures, so that a rollback does not wait for the backoff
@@ -152,8 +168,8 @@ export class Grants {
   }
 
   /**
-   * Sets or deletes the note of an outgoing move, with immediate effect. Without `done` the write is not synced, so it
-   * survives a crash of the peer but not a power cut.
+   * Sets or deletes this host's record of an outgoing move, with immediate effect. Without `done` the write is not
+   * synced, so it survives a crash of the peer but not a power cut.
    */
   noteMove(local: LocalVm, note: MoveNote | undefined, done?: Done<void>): void {
     const at = key('move', local.vm)
@@ -181,7 +197,10 @@ export class Grants {
     )
   }
 
-  /** Deletes a promise after the move for which it was made has been cancelled. */
+  /**
+   * Deletes this host's recorded promise not to run the VM again, after the move for which it was made has been
+   * cancelled.
+   */
   deletePromise(local: LocalVm): void {
     const { promise } = local
     this.#writeAlone(local, [{ kind: 'del', key: key('promise', local.vm) }], (outcome) => {
@@ -192,8 +211,9 @@ export class Grants {
   }
 
   /**
-   * Replaces the grant by a permanent promise. After a restart the log is replayed, and passes through the state in
-   * which the VM was placed here: without the promise the VM would be started again.
+   * Replaces the grant (this host's permission to run the VM) by a permanent promise not to run it under that epoch.
+   * After a restart the log is replayed, and passes through the state in which the VM was placed here: without the
+   * promise the VM would be started again.
    */
   delete(local: LocalVm, done: Done<void>): void {
     const { vm, grant } = local
@@ -233,8 +253,8 @@ const isOfNewEpoch = ({ grant: held }: LocalVm, grant: Grant): boolean =>
   held === undefined || compareEpochs(held.epoch, grant.epoch) !== 0
 
 /**
- * Whether the disks that were made under the present grant are also those of the next grant. A new epoch alone does not
- * change a VM's disks, but a restore or a move does.
+ * Whether the disks that were made under the present grant (this host's right to run the VM) are also those of the next
+ * grant. A new epoch alone does not change a VM's disks, but a restore or a move does.
  */
 const hadDisks = ({ grant: held }: LocalVm, next: Grant): boolean =>
   held?.made === true && areDisksOf(next, imagesOf(held.disks), held.origin?.id)

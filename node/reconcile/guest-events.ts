@@ -25,7 +25,10 @@ export function noteFound(local: LocalVm, machine: Machine, events: Events): voi
   events.record('vm-found', { ...named(local), state, epoch: printEpoch(epoch) })
 }
 
-/** Records that a guest was held, paused or resumed. Returns false if the report is not about the VM's current guest. */
+/**
+ * Records that a guest was paused for a move (`held`), paused otherwise, or resumed. Returns false if the driver's
+ * report is not about the VM's current guest.
+ */
 export function noteChange(local: LocalVm, machine: Machine, events: Events): boolean {
   const isKnown = local.machine !== undefined && compareEpochs(local.machine.epoch, machine.epoch) === 0
   if (!isKnown && machine.state !== 'held') return false

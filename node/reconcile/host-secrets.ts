@@ -30,11 +30,14 @@ type Site = {
   hosts(): readonly PeerId[]
   /** On a spare host, returns the peers of the site that has ordered the spare. They may keep its secrets in escrow. */
   escrows?(): readonly PeerId[]
-  /** Returns the VM's user data as the VM's fleet has last sealed it. */
+  /** Returns the VM's user data, with its secrets as the VM's fleet has last encrypted them. */
   ofFleet?(vm: VmId): string | undefined
 }
 type Owner = { readonly name: string; readonly project?: string | undefined }
-/** The opened secrets, with a version of their envelope that this host can open without help. */
+/**
+ * The decrypted secrets, with a version of their encrypted envelope that this host can decrypt without the help of
+ * other hosts.
+ */
 export type Opened = { readonly values: SecretValues; readonly envelope: string }
 
 /**
@@ -90,7 +93,8 @@ export class HostSecrets {
       if ('why' in filled) return done(failed({ code: 'USAGE', why: filled.why }))
       const before = this.#ofSite(envelopes) ?? envelope
       if (before === envelope) return done(ok(filled.text))
-      // A failed write, as on a full disk, does not stop the guest: the next start asks the other hosts again.
+      // A failure to store the re-encrypted secrets, as on a full disk, does not stop the guest: the next start asks
+      // the other hosts again to add this host as a recipient.
       this.#ports.userData.put(
         vm,
         stored.replace(before, () => envelope),
@@ -141,14 +145,18 @@ export class HostSecrets {
     secrets.keys((keys) => {
       if (!keys.ok) return done(keys)
       let sealed = envelope
-      // Each new recipient may push out the oldest recipient, so this host adds itself again first.
+      // Each new recipient of the sealed secrets may push out the oldest recipient, so this host adds itself again
+      // first.
       for (const host of [this.#identity.peer, ...hosts])
         sealed = sealedAlsoFor(sealed, keys.value.own, keys.value.of(host), () => secrets.make()) ?? sealed
       done(ok(stored.replace(envelope, () => sealed)))
     })
   }
 
-  /** Adds a host to an envelope's recipients. The caller must have checked that the host belongs to the envelope's site. */
+  /**
+   * Adds a host to the recipients that can open an envelope of sealed secrets. The caller must have checked that the
+   * host belongs to the envelope's site.
+   */
   add(envelope: string, host: PeerId, done: (envelope: string | undefined) => void): void {
     const { secrets } = this.#ports
     secrets.keys((keys) =>

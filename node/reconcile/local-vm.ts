@@ -17,14 +17,20 @@ export type LocalVm = {
   grant: Grant | undefined
   /** This host's promise never to run the VM again under an epoch. It takes effect at once, before it is on disk. */
   promise: HolderPromise | undefined
-  /** The record of an incoming move. While the VM has no grant here, all its files on this host belong to that move. */
+  /**
+   * The record of an incoming move. While the VM has no grant (permission to run) here, all its files on this host
+   * belong to that move.
+   */
   arrival: Arrival | undefined
-  /** The note of the VM's newest move from this host. */
+  /** The local record of the VM's newest move from this host, with the data that the source needs after a restart. */
   moveNote: MoveNote | undefined
   machine: Machine | undefined
-  /** The spec that the newest move to this host has announced. It selects the driver until there is a grant. */
+  /**
+   * The spec that the newest move to this host has announced. It selects the VM's driver until this host has a grant,
+   * the record that entitles it to run the VM.
+   */
   incoming: { readonly spec: string } | undefined
-  /** Whether every chunk of the grant's images has been fetched. */
+  /** Whether this host has fetched every chunk of the images in its grant, the record that entitles it to run the VM. */
   hasImages: boolean
   /** The id of the renewal (a fleet's disk update) whose images have been fetched. */
   fetchedRenewal?: string | undefined
@@ -53,7 +59,7 @@ export type LocalVm = {
   hasPoweredOff: boolean
   /** The state in which a move has brought a paused or sleeping guest, until the guest is started or woken here. */
   broughtAs: 'paused' | 'asleep' | undefined
-  /** The guest's first run under the epoch of the grant. */
+  /** The guest's first run under the ownership epoch of this host's grant (its right to run the VM). */
   began: Began | undefined
   /** The host's boot id, set when this process starts or wakes the guest. */
   boot: string | undefined
@@ -118,7 +124,10 @@ export const newLocalVm = (vm: VmId): LocalVm => ({
   waitingSinceMs: 0,
 })
 
-/** Returns the state of the guest that a grant has preserved across a restart of the peer. */
+/**
+ * Returns the state of the guest that the VM's grant (its stored permission to run on this host) has preserved across a
+ * restart of the peer.
+ */
 export const keptIn = ({
   began,
   rest,
@@ -129,7 +138,10 @@ export const keptIn = ({
   broughtAs: rest === 'off' ? undefined : rest,
 })
 
-/** Returns a grant of the present epoch, updated with this process's state of the guest. It is the reverse of `keptIn`. */
+/**
+ * Returns a grant (the record that entitles this host to run the VM) of the present epoch, updated with this process's
+ * state of the guest. It is the reverse of `keptIn`.
+ */
 export function keeping(local: LocalVm, { began: _began, rest: _rest, ...grant }: Grant): Grant {
   const { began, boot = grant.boot, hasPoweredOff, broughtAs } = local
   const rest = grant.wanted === 'stopped' ? undefined : hasPoweredOff ? 'off' : broughtAs
@@ -147,8 +159,8 @@ export const hasSpec = (machine: Machine | undefined): machine is Machine & { sp
   machine?.spec !== undefined
 
 /**
- * Returns a VM's id and name for events. An incoming guest has no grant until its move is committed, so the name may
- * come from its machine.
+ * Returns a VM's id and name for events. An incoming guest has no grant (permission to run here) until its move is
+ * committed, so the name may come from its machine.
  */
 export const named = ({ vm, grant, machine }: LocalVm): { vm: VmId; name: string } => ({
   vm,
@@ -156,22 +168,25 @@ export const named = ({ vm, grant, machine }: LocalVm): { vm: VmId; name: string
 })
 
 /**
- * Whether this host has permanently given up an epoch. Records that still place the VM here under that epoch are
- * outdated.
+ * Whether this host has permanently given up its right to run the VM under an ownership epoch. Records that still place
+ * the VM here under that epoch are outdated.
  */
 export const hasGivenUp = ({ promise }: LocalVm, epoch: Epoch): boolean =>
   promise !== undefined && promise.m === undefined && compareEpochs(promise.epoch, epoch) >= 0
 
 /**
- * Returns the move to which the VM is promised. Until that move is known to be cancelled, the VM is offered to no other
- * host.
+ * Returns the move for which this host has promised not to run the VM again. Until that move is known to be cancelled,
+ * the VM is offered to no other host.
  */
 export const promisedTo = ({ grant, promise }: LocalVm): string | undefined =>
   grant !== undefined && promise !== undefined && compareEpochs(promise.epoch, grant.epoch) >= 0
     ? promise.m
     : undefined
 
-/** The state that is shown during each of these operations. During other operations, the guest's own state is shown. */
+/**
+ * The state that is shown for a VM while this host performs one of the listed operations on it. During other
+ * operations, the guest's own state is shown.
+ */
 const SHOWN: { readonly [K in NonNullable<LocalVm['operation']>]?: LocalState } = {
   prepare: 'starting',
   start: 'starting',

@@ -35,13 +35,16 @@ type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'pendingWork' | '
   isUnknown(vm: VmId): boolean
   readonly whileAlone: Dependencies['whileAlone']
   readonly cards: Pick<Dependencies, 'readyCards' | 'steer'>
-  /** Makes the disks that the grant names, unless they are here. */
+  /**
+   * Makes the disks that are named in the VM's grant (this host's permission to run it), unless this host already has
+   * them.
+   */
   makeDisks(local: LocalVm): Routine
 }
 
 /**
- * The content of a source's promise: the disks that the destination has, the destination, and the generation of the log
- * that decides the move.
+ * The content of the promise by a move's source not to run the VM again: the disks that the destination has, the
+ * destination, and the generation of the log that decides the move.
  */
 type Offer = {
   readonly m: string
@@ -86,7 +89,7 @@ export class MovingGuests {
     return moveNote?.m === m ? moveNote : undefined
   }
 
-  /** Writes the note of a move. The write is synced only if `done` is given. */
+  /** Writes this host's local record of a move. The write is synced only if `done` is given. */
   note(note: MoveNote, done?: Done<void>): void {
     this.#ports.grants.noteMove(this.#ports.local(note.vm), note, done)
   }
@@ -121,9 +124,10 @@ export class MovingGuests {
   }
 
   /**
-   * Promises never to run the VM again under the epoch of its grant. Only the committed cancel of move `m` voids the
-   * promise, so a promise for another move is refused. The second promise for a move, made in another generation, names
-   * no generation: the destination may take either offer. Calls `done` with the promise as it is on disk.
+   * Promises never to run the VM again under the epoch of its grant (this host's right to run it). Only the committed
+   * cancel of move `m` voids the promise, so a promise for another move is refused. The second promise for a move, made
+   * in another generation of the log, names no generation, because the destination may accept either offer of the VM.
+   * Calls `done` with the promise as it is on disk.
    */
   promise(vm: VmId, offer: Offer, done: Done<HolderPromise>): void {
     this.#whileFree(vm, done, (local) => {
@@ -260,7 +264,10 @@ export class MovingGuests {
     })
   }
 
-  /** Returns the migration attempt whose guest is held here and was never woken. */
+  /**
+   * Returns the migration attempt that brought the VM's guest here, if that guest is still paused and was never
+   * resumed.
+   */
   arrived(vm: VmId): string | undefined {
     const { machine } = this.#ports.local(vm)
     return machine?.state === 'held' ? machine.arrived : undefined

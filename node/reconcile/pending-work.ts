@@ -44,7 +44,10 @@ type Ports = { readonly clock: Clock; readonly store: Store }
 export class PendingWork {
   readonly #ports: Ports
   readonly #records = new Map<string, Work>()
-  /** The origins whose jobs still run in this process. */
+  /**
+   * The origin ids, each of which identifies a restore, a failover or a creation from a recovery point, whose jobs
+   * still run in this process.
+   */
   readonly #held = new Set<string>()
 
   constructor(ports: Ports) {
@@ -82,7 +85,10 @@ export class PendingWork {
     this.#write({ kind: 'shutdown', vm }, false, orAfter(this.#ports.clock, WRITE_MS, proceed, proceed))
   }
 
-  /** Leaves the proposals with this origin to the loop. The caller proposes nothing with that origin afterwards. */
+  /**
+   * Leaves the pending proposals with this origin to the background loop that completes unfinished work
+   * (node/features/vms/work-completion.ts). The caller proposes nothing with that origin afterwards.
+   */
   release(origin: string): void {
     this.#held.delete(origin)
   }

@@ -13,7 +13,10 @@ import { because, type Cause, type Reason } from '../../protocols/causes.ts'
 /** The VM's desired state, and this host's right to run it. */
 export type Wanted = {
   readonly wanted: 'running' | 'stopped'
-  /** The epoch of this host's grant on disk, or undefined if it has no grant. */
+  /**
+   * The ownership epoch in this host's grant (the record on disk that entitles it to run the VM), or undefined if it
+   * has no grant.
+   */
   readonly grant: Epoch | undefined
   /** The epoch under which this host has promised never to run the VM again. */
   readonly promised: Epoch | undefined
@@ -37,9 +40,15 @@ export type Wanted = {
    * run here, and is `void` if it is useless.
    */
   readonly held?: 'waits' | 'ours' | 'void' | undefined
-  /** Why the grant may be outdated: it came with a replaced data folder, which may have lost a promise. */
+  /**
+   * Why the VM's grant (its permission to run on this host) may be outdated: it came with a replaced data folder, which
+   * may have lost this host's promise not to run the VM again.
+   */
   readonly whyUnconfirmed?: string | undefined
-  /** Whether the VM's files here are the leftovers of a cancelled move, and this host has no grant. */
+  /**
+   * Whether the VM's files here are the leftovers of a cancelled move, and this host has no grant (right to run the
+   * VM).
+   */
   readonly abandoned?: boolean
   /** Whether the VM's disks are to be made from a recovery point, or updated by its fleet. */
   readonly hasOrigin?: boolean
@@ -55,13 +64,13 @@ export type Wanted = {
 /** The VM's actual state on this host. */
 export type Actual = {
   readonly machine: { readonly state: 'running' | 'paused' | 'held'; readonly epoch: Epoch } | undefined
-  /** How the disks on this host compare with the disks that the grant names. */
+  /** How the disks on this host compare with the disks that the grant (the record that lets this host run the VM) names. */
   readonly disks: DiskMatch
-  /** Whether every chunk of the grant's images is on this host. */
+  /** Whether this host has every chunk of the images in the VM's grant (its permission to run here). */
   readonly images: boolean
   /**
-   * Set if the grant has a fleet's disk update that is not applied yet. `ready` means that the update's images are
-   * here.
+   * Set if the grant (the record that lets this host run the VM) has a fleet's disk update that is not applied yet.
+   * `ready` means that the update's images are here.
    */
   readonly renewal?: 'unfetched' | 'ready' | undefined
 }
@@ -74,7 +83,7 @@ export type Operation = {
     | 'power-off'
     /** Fetches the images of the VM's disks. */
     | 'fetch'
-    /** Keeps stale disks as a copy. The grant stays. */
+    /** Sets the VM's stale disks aside and keeps them. This host's grant (its right to run the VM) stays. */
     | 'archive-stale-disks'
     /** Makes the missing disks from their images. */
     | 'prepare'
@@ -83,11 +92,11 @@ export type Operation = {
     | 'start'
     /** Resumes a guest whose memory is held here after a move. */
     | 'wake'
-    /** Deletes disks and grant. */
+    /** Deletes the VM's disks and its grant (its permission to run on this host). */
     | 'remove'
     /** Deletes the leftovers of a cancelled move. */
     | 'clear'
-    /** Keeps the disks as a copy, and ends the grant. */
+    /** Archives the VM's disks on this host, and ends the host's grant (its right to run the VM). */
     | 'archive-and-release'
     | 'none'
   /** The reason, as text for operators. It is empty when nothing is left to do. */
@@ -123,8 +132,8 @@ const RULES: readonly Rule[] = [
     why: 'it is being deleted',
   },
   { when: (w, a) => w.deleting && isAlive(a), does: 'kill', why: 'it is being deleted' },
-  // Keep the grant while the folder of disks is missing. Without the grant, disks that return with their mount would
-  // belong to nothing, and never become a recovery point.
+  // Keep the grant (this host's record of its right to run the VM) while the folder of disks is missing. Without the
+  // grant, disks that return with their mount would belong to nothing, and never become a recovery point.
   {
     when: (w, a) => isPlacedElsewhere(w) && a.disks === 'unknown',
     does: 'none',
@@ -144,7 +153,8 @@ const RULES: readonly Rule[] = [
   { when: (w) => w.deleting, does: 'remove', why: 'it is being deleted' },
   { when: (w) => w.moving, does: 'none', why: 'it is being moved' },
 
-  // Only a replicated record ends a grant. A promise does not: if its move is cancelled, the guest continues on these disks.
+  // Only a replicated record ends this host's grant (its right to run the VM). The host's promise during a move not to
+  // run the VM again does not, because the guest continues on these disks if the move is cancelled.
   { when: (w) => isPlacedElsewhere(w), does: 'archive-and-release', why: lacksRight },
   { when: (w) => lacksRight(w) !== undefined, does: 'none', why: lacksRight },
 

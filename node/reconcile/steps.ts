@@ -23,8 +23,8 @@ type Effect = 'creates' | 'removes' | 'stops' | 'none'
 type Row = readonly [what: string, effect: Effect, deadlineMs: number]
 
 /**
- * The steps, keyed by port and method. Each of these methods takes the VM first, or a machine that names the VM, and
- * exactly one function, its `done`.
+ * The steps of reconciling a VM, each a call to the host, keyed by interface (port) and method. Each of these methods
+ * takes the VM first, or a machine that names the VM, and exactly one function, its `done`.
  */
 export const STEPS = {
   // This deadline counts from the last received byte: a download may take a day, and a link that is cut is often back
@@ -34,7 +34,7 @@ export const STEPS = {
   'disks.prepare': ['the creation of its disks', 'creates', 120_000],
   'disks.keepChanges': ['the change of its disks', 'removes', 120_000],
   'disks.change': ['the change of its disks', 'removes', 120_000],
-  // This step handles only two small files and one record.
+  // The deadline is short, because this step handles only two small files and one record.
   'origin.prepare': ['the reading of its recovery point', 'creates', 60_000],
   // This step may have to roll a synchronous copy that was catching up back to its last consistent content.
   'copy.promote': ['the takeover of its synchronous copy', 'creates', 120_000],
@@ -43,12 +43,12 @@ export const STEPS = {
   'disks.remove': ['the deletion of its disks', 'removes', 600_000],
   // This check reads only a few small files of the host.
   'start.check': ['the check of its host', 'none', 60_000],
-  // The probe of QEMU, the wait for the lock of an earlier keeper, and QEMU's first answer have shorter timeouts, whose
-  // errors name the cause.
+  // The probe of QEMU, the wait for the lock of an earlier guest's parent process (keeper), and QEMU's first answer
+  // have shorter timeouts, whose errors name the cause.
   'guests.start': ['the start of its guest', 'creates', 60_000],
   // This deadline is added to the time that the guest gets to shut down.
   'guests.powerOff': ['the shutdown of its guest', 'stops', 30_000],
-  // The kernel takes seconds to free the memory of a large guest.
+  // The deadline of a kill allows for the kernel, which takes seconds to free the memory of a large guest.
   'guests.kill': ['the end of its guest', 'stops', 60_000],
   // Each of these steps is one QMP command, which waits for the guest's writes in progress. The deadline is below the
   // 30 s that `vm pause` waits.
@@ -56,7 +56,7 @@ export const STEPS = {
   'guests.pause': ['the pause of its guest', 'stops', 25_000],
   'guests.resume': ['the resumption of its guest', 'stops', 25_000],
   'guests.reset': ['the reset of its guest', 'stops', 25_000],
-  // These steps handle small files, but on a disk that guests may keep busy.
+  // The following steps get a long deadline although they handle small files, because guests may keep the disk busy.
   'guests.forget': ['the deletion of its logs', 'removes', 60_000],
   'userData.get': ['the reading of its user data', 'none', 60_000],
   'userData.put': ['the writing of its user data', 'none', 60_000],
@@ -68,8 +68,8 @@ export const STEPS = {
 export type StepName = keyof typeof STEPS
 
 /**
- * A step with the key's effect is refused while a step with one of the listed effects is past its deadline. A guest can
- * always be stopped.
+ * For each effect of a reconciliation step, the effects that conflict with it. A step is refused while a step with a
+ * conflicting effect is past its deadline. A guest can always be stopped.
  */
 const CONFLICTS: Readonly<Record<Effect, readonly Effect[]>> = {
   creates: ['removes', 'stops'],
@@ -86,16 +86,19 @@ const OF_START: ReadonlySet<StepName> = new Set(['disks.prepare', 'copy.promote'
 const WORK_LOOK_MS = 10_000
 
 /**
- * The time without progress after which a step is reported as slow. On a healthy host each step takes a few seconds at
- * most.
+ * The time without progress after which a step (one call that reconciliation makes to the host) is reported as slow. On
+ * a healthy host each step takes a few seconds at most.
  */
 const SLOW_MS = 30_000
-/** The most hung calls of one step for one VM. Each may block one of the four threads that all file access shares. */
+/**
+ * The most hung calls of one reconciliation step, such as `disks.prepare`, for one VM. Each may block one of the four
+ * threads that all file access shares.
+ */
 const LATE_MAX = 2
 
 type Step = {
   readonly name: StepName
-  /** The time of the step's last progress. For a shutdown, the guest's grace period is added. */
+  /** The time at which this reconciliation step last made progress. For a shutdown, the guest's grace period is added. */
   sinceMs: number
   isLate: boolean
   cancel?: (() => void) | undefined
@@ -144,8 +147,8 @@ export class Steps {
   }
 
   /**
-   * Runs a step with its deadline. `done` is called once: with the outcome, with TIMEOUT at the deadline, or with BUSY
-   * because an earlier step is still running past its deadline.
+   * Runs a step (one call that reconciliation makes to the host) with its deadline. `done` is called once: with the
+   * outcome, with TIMEOUT at the deadline, or with BUSY because an earlier step is still running past its deadline.
    */
   run<T>(vm: VmId, name: StepName, work: Work<T>, done: Done<T>, graceMs = 0): void {
     const [what, , deadlineMs] = STEPS[name]
@@ -229,7 +232,10 @@ export class Steps {
     return this.#open.get(vm) ?? []
   }
 
-  /** Removes a step from the open steps, and returns whether it was among them. */
+  /**
+   * Removes a step (one call that reconciliation makes to the host) from the VM's unfinished steps, and returns whether
+   * it was among them.
+   */
   #close(vm: VmId, step: Step): boolean {
     const all = this.#stepsOf(vm)
     const rest = all.filter((each) => each !== step)

@@ -24,7 +24,7 @@ export type UserDataDependencies = {
   readonly vms: Pick<Vms, 'grantOf'>
 }
 
-/** Whether every member of both groups supports specs without user data. */
+/** Whether every member of the mesh's and the site's Raft groups supports specs without cloud-init user data. */
 export const withholds = ({ mesh, site }: Pick<Agreement, 'mesh' | 'site'>): boolean =>
   mesh.level >= USER_DATA && site.level >= USER_DATA
 

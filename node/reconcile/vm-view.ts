@@ -66,7 +66,10 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
   }
 }
 
-/** Returns the view of a VM that the site's log places here, although this host may not take a grant for it. */
+/**
+ * Returns the view of a VM that the site's log places here, although this host may not store a grant (the right to run
+ * it).
+ */
 function viewUnproven(vm: VmId, local: LocalVm | undefined, deps: Dependencies): LocalView | undefined {
   const record = deps.recordOf(vm)
   if (record?.host !== deps.self) return undefined
@@ -96,7 +99,7 @@ function reasonFor(local: LocalVm, sources: Sources): Pick<LocalView, 'cause' | 
   const { cause, why } = sources.plan(local)
   if (why !== '') return because(cause ?? 'other', why)
   if (machine?.paused !== undefined) return because({ code: 'paused', by: machine.paused }, pauseOf(local))
-  // A VM that is as wanted needs no advice, so its reports carry no cause.
+  // A VM that is in its desired state needs no advice for the operator, so its reports carry no `cause`.
   return { why: (grant && whyBarred(specOf(grant))?.why) ?? '' }
 }
 

@@ -116,7 +116,8 @@ export class Vms {
       events: ports.events,
       hasDisks: (grant) => this.#hasDisks(grant),
       written: (local, outcome) => {
-        // The addresses of the VM's NICs follow the grant, so report a change even if no operation results.
+        // The addresses of the VM's NICs come from this host's record of the VM (the grant), so writing that record is
+        // reported as a change even if no operation results.
         if (local.grant?.addresses !== undefined) deps.changed()
         if (outcome.ok) this.#advance(local)
         else noteFailure(local, outcome.failure, this.#ports)
@@ -248,7 +249,10 @@ export class Vms {
     return this.#isStarted
   }
 
-  /** Whether the result of `grants` is complete: reconciliation has started, and no grant is being written. */
+  /**
+   * Whether `grants` returns all of this host's grants (its rights to run VMs): reconciliation has started, and no
+   * grant is being written.
+   */
   get isSettled(): boolean {
     return this.#isStarted && this.#grants.isSettled
   }
@@ -277,12 +281,15 @@ export class Vms {
     return this.#vms.get(vm)?.machine?.state === 'running'
   }
 
-  /** Whether the keeper has frozen the VM's guest because its lease has ended. */
+  /**
+   * Whether the keeper, the guest's parent process, has frozen the guest because its lease from the standby host has
+   * ended.
+   */
   isFrozen(vm: VmId): boolean {
     return this.#vms.get(vm)?.machine?.paused === 'fenced'
   }
 
-  /** Whether the VM's guest is held for a move. */
+  /** Whether the VM's guest is held, which means paused with its memory at both ends of a move. */
   isHeld(vm: VmId): boolean {
     return this.#vms.get(vm)?.machine?.state === 'held'
   }
@@ -298,13 +305,16 @@ export class Vms {
     return local?.machine !== undefined || local?.operation === 'start'
   }
 
-  /** Whether this host has had the disks of the VM's grant, and does not find them. */
+  /** Whether this host has had the disks that are named in its grant (its right to run the VM), and does not find them. */
   lacksDisks(vm: VmId): boolean {
     const local = this.#vms.get(vm)
     return local !== undefined && areOutOfReach(this.#compareDisks(local))
   }
 
-  /** Whether the VM has the disks of its grant and, if it is meant to run, its guest runs under that grant. */
+  /**
+   * Whether the VM has the disks of its grant (this host's permission to run it) and, if it is meant to run, its guest
+   * runs under that grant.
+   */
   isAsGranted(vm: VmId): boolean {
     const local = this.#vms.get(vm)
     if (local?.grant === undefined || local.operation !== undefined) return false
@@ -402,7 +412,7 @@ export class Vms {
     return this.#vms.get(vm)?.copies ?? 0
   }
 
-  /** Whether the VM's disks here are those that its grant names. */
+  /** Whether the VM's disks here are those named in its grant, the record that entitles this host to run it. */
   hasGrantedDisks(vm: VmId): boolean {
     const grant = this.grantOf(vm)
     return grant !== undefined && this.#hasDisks(grant)
@@ -414,7 +424,10 @@ export class Vms {
     return local !== undefined && hasGivenUp(local, epoch)
   }
 
-  /** Returns the move to which the VM is promised under its current grant. */
+  /**
+   * Returns the move for which this host has promised not to run the VM again under its current grant (its permission
+   * to run the VM).
+   */
   promisedTo(vm: VmId): string | undefined {
     const local = this.#vms.get(vm)
     return local && promisedTo(local)
@@ -424,12 +437,18 @@ export class Vms {
     return this.#vms.get(vm)?.promise
   }
 
-  /** Returns all promises of this host, including those for VMs that left long ago. */
+  /**
+   * Returns all of this host's promises never to run a VM again under an epoch, including those for VMs that left long
+   * ago.
+   */
   promises(): HolderPromise[] {
     return [...this.#vms.values()].flatMap(({ promise }) => promise ?? [])
   }
 
-  /** Returns the incoming moves that have created files here, but have not brought a grant. */
+  /**
+   * Returns the incoming moves that have created files here, but have not given this host a grant (the right to run the
+   * VM).
+   */
   arrivals(): { readonly vm: VmId; readonly m: string }[] {
     return [...this.#vms.values()].flatMap(({ vm, arrival, grant }) =>
       arrival === undefined || grant !== undefined ? [] : [{ vm, m: arrival.m }],
@@ -455,7 +474,7 @@ export class Vms {
 
   /**
    * Stores a start or stop that was requested while the site has no majority. Calls `done` once it is on disk, in a
-   * grant of the given epoch.
+   * grant (the record that lets this host run the VM) of the given epoch.
    */
   wish({ epoch, name, vm }: Grant, wish: Wish, done: Done<void>): void {
     const local = this.#local(vm)
@@ -471,7 +490,10 @@ export class Vms {
     this.#tasks.until(WISH_MS, look, (is) => done(is ? ok(undefined) : busy))
   }
 
-  /** Takes a grant from the mesh's log. The grant is on disk before anything is done under it. */
+  /**
+   * Accepts a grant (this host's permission to run a VM) from the mesh's log. The grant is on disk before anything is
+   * done under it.
+   */
   take(grant: Grant): void {
     const local = this.#local(grant.vm)
     const held = local.grant
@@ -480,7 +502,10 @@ export class Vms {
     this.#grants.save(local, grant)
   }
 
-  /** Takes a grant from the site's record without further proof: an operator is sure that the VM runs on no other host. */
+  /**
+   * Gives this host a grant (the right to run the VM) from the site's record without further proof: an operator is sure
+   * that the VM runs on no other host.
+   */
   claim(record: SiteVm): void {
     const local = this.#local(record.id)
     const grant = grantFrom(record, local, this.#deps.position(record))
@@ -489,8 +514,9 @@ export class Vms {
   }
 
   /**
-   * Names the work on the VM that a move must wait for, if any. A promise covers only the grant's epoch, so a move also
-   * waits until the grant is the newest.
+   * Names the work on the VM that a move must wait for, if any. This host's promise not to run the VM again covers only
+   * the epoch of its grant (its record that it may run the VM), so a move also waits until the grant has the newest
+   * epoch.
    */
   #busyWith(local: LocalVm): string | undefined {
     const busy =
@@ -528,7 +554,10 @@ export class Vms {
     return plan(wanted, { machine, disks: this.#compareDisks(local), images, renewal })
   }
 
-  /** Returns the grant's pending disk update, but only if the grant is confirmed and the disks match it. */
+  /**
+   * Returns the pending disk update in the grant (this host's record that it may run the VM), but only if the grant is
+   * confirmed and the VM's disks match it.
+   */
   #openRenewal(local: LocalVm): Renewal | undefined {
     const { grant, vm } = local
     if (grant?.renewal === undefined || grant.renewal.id === this.#ports.disks.renewalOf(vm)) return undefined
@@ -537,7 +566,10 @@ export class Vms {
       : undefined
   }
 
-  /** Whether the site's log places the VM here under a newer epoch than that of the grant. */
+  /**
+   * Whether the site's log places the VM here under a newer ownership epoch than that of the grant, which is this
+   * host's own record that it may run the VM.
+   */
   #isBehind({ vm, grant }: LocalVm): boolean {
     const record = this.#deps.recordOf(vm)
     if (grant === undefined || record?.host !== this.#deps.self) return false
@@ -568,9 +600,9 @@ export class Vms {
   }
 
   /**
-   * Compares the disks on this host with the grant. Disks are stale after the host was restored from a backup. They
-   * count as current if this host may not take a grant from the site's record, because that record may itself be older
-   * than the disks.
+   * Compares the disks on this host with those that the VM's grant (its permission to run here) names. Disks are stale
+   * after the host was restored from a backup. They count as current if this host may not derive a grant from the
+   * site's record, because that record may itself be older than the disks.
    */
   #compareFound(local: LocalVm): DiskMatch {
     const { vm, grant } = local
@@ -644,8 +676,8 @@ export class Vms {
   }
 
   /**
-   * Handles a step that has ended after its deadline. A guest that the step has started is treated like any other
-   * guest: the plan stops it if it is not wanted.
+   * Handles a reconciliation step that has ended after its deadline. A guest that the step has started is treated like
+   * any other guest: the reconciler (plan.ts) stops it if it is not wanted.
    */
   #returned(local: LocalVm, name: StepName, outcome: Outcome<unknown>): void {
     if (this.#tasks.isStopped) return
@@ -670,7 +702,8 @@ export class Vms {
     if (kind !== 'kill') return
     local.operation = kind
     this.#ports.events.record('vm-operation', { ...named(local), operation: kind, why })
-    // If the kill fails, the shutdown times out, and the plan is followed again.
+    // A failure of the kill is ignored. The guest's shutdown then times out, and the VM's next operation is planned
+    // again.
     this.#ports.guests.kill(local.vm, () => {})
   }
 
@@ -682,7 +715,8 @@ export class Vms {
     }
     if (event.kind === 'changed') {
       const { machine } = event
-      // A held guest may have just arrived by a move, so its local state is created if necessary.
+      // A guest that is paused for a move (`held`) may have just arrived on this host, so its local state is created if
+      // necessary.
       const local = machine.state === 'held' ? this.#local(machine.vm) : this.#vms.get(machine.vm)
       if (local !== undefined && noteChange(local, machine, events)) this.#deps.changed()
     }

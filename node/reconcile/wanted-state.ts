@@ -1,7 +1,7 @@
 /**
  * Derives the desired state of a VM on this host from the records of the site's and the mesh's groups, and from this
- * host's grant. It has the rules by which a grant follows the site's log, and makes the input of plan.ts. The functions
- * are pure.
+ * host's grant (its right to run the VM). It has the rules by which a grant follows the site's log, and makes the input
+ * of plan.ts. The functions are pure.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { DiskState } from '../../protocols/disk-state.ts'
@@ -38,13 +38,19 @@ export type Dependencies = {
   recordOf(vm: VmId): SiteVm | undefined
   /** Returns the records of the VMs that the site's group places on this host. */
   placedHere(): SiteVm[]
-  /** Returns how far this host has applied the site's log, with what a grant notes of the VM at that position. */
+  /**
+   * Returns how far this host has applied the site's log, with the facts about the VM at that position that go into its
+   * grant (the record that lets this host run it).
+   */
   position(record: SiteVm): RecordPosition
   /** Returns the epoch under which a VM is at home in another site, or was deleted by another host. */
   endedUnder(vm: VmId): Epoch | undefined
-  /** Whether the site's log was recovered, and all hosts have presented their grants to it. */
+  /** Whether the site's log was recovered, and all hosts have reported to it which VMs they are entitled to run. */
   isRecoveryComplete?(): boolean
-  /** Whether the grant has changes that a recovered log has yet to learn. */
+  /**
+   * Whether the grant (this host's own record of a VM that it may run) has changes that a recovered log has yet to
+   * learn.
+   */
   isAheadOfLog?(grant: Grant): boolean
   /**
    * Returns why no VM may be started or stopped: the data folder is not this peer's, or it was replaced and this peer
@@ -53,9 +59,12 @@ export type Dependencies = {
   blocked(): string | undefined
   /** Whether a spare host has replaced this host. */
   readonly isReplaced?: () => boolean
-  /** Returns why the VM may not be started despite its grant, which came with a replaced data folder. */
+  /**
+   * Returns why the VM may not be started despite its grant (this host's stored right to run it), which came with a
+   * data folder on which `peer replace` has run.
+   */
   whyUnconfirmed(vm: VmId): string | undefined
-  /** Returns why no grant may be taken from a group's record with this epoch. */
+  /** Returns why this host may not derive the right to run a VM (a grant) from a Raft group's record with this epoch. */
   unproven(group: 'site' | 'mesh', epoch: Epoch): string | undefined
   /** Whether the move that brought a guest here is still undecided. `attempt` is the name in the machine's `arrived`. */
   isAwaited(vm: VmId, attempt: string): boolean
@@ -107,7 +116,7 @@ export type Dependencies = {
    */
   proposeStopped(vm: VmId): void
   proposeWish(vm: VmId, wish: Wish): void
-  /** Reports to the site's log that a deleted VM has no guest, disks or grant any more. */
+  /** Reports to the site's log that this host has no guest or disks of a deleted VM any more, and no grant to run it. */
   proposeGone(vm: VmId, epoch: Epoch): void
   changed(): void
 }
@@ -115,7 +124,10 @@ export type Dependencies = {
 /** The longest time that a VM's start waits for a VM that it depends on. */
 const DEPENDENCY_MS = 300_000
 
-/** Returns the grant that follows from the record of a VM placed here, or undefined if this host's grant is up to date. */
+/**
+ * Returns the grant (this host's stored permission to run a VM) that follows from the site's record of a VM placed
+ * here, or undefined if this host's grant is up to date.
+ */
 export function grantFrom(record: SiteVm, local: LocalVm, at: RecordPosition): Grant | undefined {
   const { grant: held } = local
   if (hasGivenUp(local, record.epoch)) return undefined
@@ -125,15 +137,15 @@ export function grantFrom(record: SiteVm, local: LocalVm, at: RecordPosition): G
   if (held === undefined) return next
   const newer = compareEpochs(next.epoch, held.epoch)
   if (newer < 0) return undefined
-  // After a restart the log is replayed. Until the replay reaches the grant's index, the grant is newer than the
-  // record.
+  // After a restart the log is replayed. Until the replay reaches the log index in this host's own record of the VM
+  // (the grant), the grant is newer than the log's record, and stays unchanged.
   if (newer === 0 && isBefore(at, held)) return undefined
   return sameGrant(held, next) ? undefined : next
 }
 
 /**
- * Whether a log position lies before the grant's. Returns false for different generations, whose positions cannot be
- * compared.
+ * Whether a log position lies before the position in a VM's grant (its permission to run on this host). Returns false
+ * for different generations of the log, whose positions cannot be compared.
  */
 function isBefore({ generation, index }: LogPosition, held: Grant): boolean {
   const heldIndex = held.index ?? 0
@@ -142,7 +154,10 @@ function isBefore({ generation, index }: LogPosition, held: Grant): boolean {
   return isSameLog && index < heldIndex
 }
 
-/** Whether two grants are equal apart from their log positions. A new position alone is no reason to write a grant. */
+/**
+ * Whether two grants (permissions for this host to run a VM) are equal apart from their log positions. A new position
+ * alone is no reason to write a grant.
+ */
 const sameGrant = (a: Grant, b: Grant): boolean =>
   compareEpochs(a.epoch, b.epoch) === 0 &&
   a.disks.length === b.disks.length &&
@@ -176,9 +191,9 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
 }
 
 /**
- * Decides the fate of a guest that is held for a move. The source resumes the guest only after the move is cancelled,
- * and keeps its memory until the destination confirms that it has the VM. The destination resumes it only after the
- * take is committed, under the new epoch.
+ * Decides the fate of a guest that is paused for a move, with its memory at both ends. The source resumes the guest
+ * only after the move is cancelled, and keeps its memory until the destination confirms that it has the VM. The
+ * destination resumes it under the new epoch, and only after the log entry that gives it the VM is committed.
  */
 function heldFor(local: LocalVm, deps: Dependencies, agreed: Wanted['agreed']): Wanted['held'] {
   const { vm, grant, machine } = local
@@ -188,8 +203,9 @@ function heldFor(local: LocalVm, deps: Dependencies, agreed: Wanted['agreed']): 
     const m = moveOfAttempt(arrived)
     const outcome = deps.moveOutcome(vm, m)
     if (outcome === 'cancelled') return 'void'
-    // The grant is written only after the log entry that completes the move is committed. Equal epochs count too,
-    // because a wake that a crash interrupted has already given the machine the new epoch.
+    // The grant (this host's right to run the VM) is written only after the log entry that completes the move is
+    // committed. Equal epochs count too, because an attempt to resume the guest that a crash interrupted has already
+    // given the machine the new epoch.
     if (isTaken(grant, machine)) return 'ours'
     // After a restart the logs are replayed from an older state, so a move that is missing from them is not necessarily
     // over.

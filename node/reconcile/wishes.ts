@@ -21,8 +21,8 @@ export const wishTime = (wallMs: number, { wish }: Grant, { askedMs = 0 }: SiteV
   Math.max(Math.round(wallMs), askedMs + 1, (wish?.atMs ?? 0) + 1)
 
 /**
- * Returns the grant's wish (a start or stop requested while the site had no majority) if the site's log has not decided
- * on it yet.
+ * Returns the wish (a start or stop requested while the site had no majority) that is stored in this host's permission
+ * to run the VM, if the site's log has not decided on it yet.
  */
 export function openWish(grant: Grant | undefined, record: SiteVm): Wish | undefined {
   const wish = grant?.wish

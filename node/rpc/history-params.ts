@@ -4,7 +4,7 @@ import { MEASURES, reachMs, TIERS } from './history-tiers.ts'
 
 const SPAN_MS_MAX = reachMs(TIERS[2])
 export const HOUR_MS = 3_600_000
-/** The most points in a query for one VM or host: eight hours in steps of 10 s, which is 200 KB. */
+/** The most data points in a query of the load history of one VM or host: eight hours in steps of 10 s, which is 200 KB. */
 export const POINTS_MAX = 2_880
 export const historyParams = z.strictObject({
   name: z.string().max(256).default(''),

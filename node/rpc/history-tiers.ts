@@ -21,7 +21,7 @@ export const MEASURES = [
 ] as const
 
 export type Measure = (typeof MEASURES)[number]
-/** One value for each measure, in the order of MEASURES. */
+/** One value for each measure of the load history, in the order of MEASURES. */
 export type Values = ArrayLike<number>
 
 /** The thing that is measured: `host`, or the id of a VM. */
@@ -30,11 +30,11 @@ export const HOST: Subject = 'host'
 
 export type Tier = {
   readonly name: string
-  /** The time that one value covers. */
+  /** The time that one value of the load history covers. */
   readonly stepMs: number
   /** The time that one block, a record on disk, covers. */
   readonly blockMs: number
-  /** The number of newest blocks that are kept. */
+  /** The number of the newest blocks (records on disk) of load history that are kept at this resolution. */
   readonly blocks: number
 }
 
@@ -43,8 +43,8 @@ const HOUR = 60 * MINUTE
 const DAY = 24 * HOUR
 
 /**
- * The resolutions of the history. Each tier holds the means of the tier before it. A block ends no later than the next
- * tier's value that it belongs to.
+ * The resolutions (tiers) of the load history. Each tier holds the means of the tier before it. A stored block of
+ * values ends no later than the next tier's value that it belongs to.
  */
 export const TIERS = [
   { name: 'fine', stepMs: 10_000, blockMs: MINUTE, blocks: 1_440 },
@@ -52,6 +52,6 @@ export const TIERS = [
   { name: 'coarse', stepMs: HOUR, blockMs: DAY, blocks: 2 * 366 },
 ] as const satisfies readonly Tier[]
 
-/** Returns how far back in time a tier reaches. */
+/** Returns how far back in time a tier (one resolution of the load history) reaches. */
 export const reachMs = ({ blockMs, blocks }: Tier): number => blockMs * blocks
 export const floorTo = (ms: number, stepMs: number): number => Math.floor(ms / stepMs) * stepMs

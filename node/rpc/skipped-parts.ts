@@ -8,8 +8,8 @@ import type { JobView } from './views.ts'
 export type SkippedPart = { readonly offset: number; readonly length: number }
 
 /**
- * The most parts that are listed, because a job's result is stored and sent whole. Beyond this number, the last part
- * grows to cover all later parts.
+ * The most damaged parts of a disk that an export lists. There is a limit because a job's result is stored and sent
+ * whole. Beyond this number, the last part grows to cover all later parts.
  */
 const PARTS_MAX = 1_000
 

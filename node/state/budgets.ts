@@ -27,8 +27,8 @@ const LOW_SHARE = 0.8
  */
 const ENOUGH_AGAIN_SHARE = 0.9
 /**
- * A report expires this long after the end of its month. A peer reports the new month by its own clock. If it has not
- * done so by then, it is down, and its old report must not hold data back.
+ * A peer's report on its traffic budget expires this long after the end of its month. A peer reports the new month by
+ * its own clock. If it has not done so by then, it is down, and its old report must not hold data transfers back.
  */
 const OUTDATED_MS = 3_600_000
 

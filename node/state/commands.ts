@@ -41,8 +41,8 @@ type Row<State, F extends Fields, Answer> = {
    */
   readonly uncommitted: 'applied' | 'dropped'
   /**
-   * Returns the command that this command wraps. The wrapped command's row decides in a recovery, and names the role of
-   * the proposer.
+   * Returns the command that this command wraps. The wrapped command's row in the table of commands decides whether a
+   * recovery of the log applies or drops the uncommitted entry, and names the role of the proposer.
    */
   readonly standsFor?: (command: RecordOf<F>) => Kinded
   /**
@@ -121,7 +121,7 @@ export function commandShape<Command>(
   return tagged(Object.fromEntries(shapes)) as Shape<Command>
 }
 
-/** Returns the row of a command, or of the command that it wraps (`standsFor`). */
+/** Returns the row in the state machine's table that defines a command, or the command that it wraps (`standsFor`). */
 export function rowFor<State, Command extends Kinded>(
   { rows }: TableMachine<State, Command>,
   command: Command,
@@ -131,8 +131,8 @@ export function rowFor<State, Command extends Kinded>(
 }
 
 /**
- * Wraps a state machine for a recovery's entries that may not have been committed. It drops the commands that end
- * something.
+ * Wraps a state machine for the log entries that a group's recovery applies although they may not have been committed.
+ * It drops the commands that end something, such as a deletion or the completion of a move.
  */
 export const endingNothing = <State, Command extends Kinded>(
   machine: TableMachine<State, Command>,

@@ -15,16 +15,23 @@ type HostDisks = {
 }
 type Label = Omit<SystemLabel, 'fleet'>
 
-/** Returns what the system disks of a VM say about themselves. New disks say nothing until they get their labels. */
+/**
+ * Returns the fleet's disk update (`renewal`) and the revision that are recorded with a VM's system disks. New disks
+ * have neither until they get their labels.
+ */
 export function systemLabelOf(disks: HostDisks, vm: string): Label | undefined {
   const label = disks.labelsOf(vm).find((each) => each !== undefined && 'fleet' in each)
-  // A renewal is stored together with its disks, and the label follows a moment later.
+  // The id of the last renewal (a replacement of disks) is read from the disks first, because it is stored together
+  // with them, and their label follows a moment later.
   const renewal = disks.renewalOf(vm) ?? label?.renewal
   if (renewal === undefined) return undefined
   return { renewal, revision: label?.renewal === renewal ? label.revision : 0 }
 }
 
-/** Whether disks are others than the fleet has last given the VM, as when their folder was restored from a backup. */
+/**
+ * Whether a VM's disks differ from the disks that its fleet last gave it, as when their folder was restored from a
+ * backup.
+ */
 export const isUnexpected = (
   label: Label | undefined,
   { renewal }: Pick<Grant, 'renewal'>,
@@ -35,7 +42,10 @@ export const isUnexpected = (
   member?.renewed !== undefined &&
   member.renewed !== label.renewal
 
-/** Returns the labels that a grant gives its disks. A disk that the next start will replace keeps its label until then. */
+/**
+ * Returns the labels that a VM's disks should have according to its grant (this host's right to run the VM). A disk
+ * that the next start will replace keeps its label until then.
+ */
 export function labelsFor(disks: HostDisks, grant: Grant): DiskLabels {
   const spec = specOf(grant)
   const membership = membershipOf(grant)
@@ -62,7 +72,7 @@ function revisionIn(
 
 export const UNKNOWN_REVISION: DiskRevision = { number: 0, userDataDigest: '' }
 
-/** Returns the revision of a VM's disks, which a recovery point takes along in place of their labels. */
+/** Returns the fleet revision of a VM's disks, which a recovery point stores in place of the disks' labels. */
 export function revisionOfDisks(disks: HostDisks, grant: Grant, member: Member): DiskRevision | undefined {
   const label = systemLabelOf(disks, grant.vm)
   if (isUnexpected(label, grant, member)) return { ...UNKNOWN_REVISION, number: label.revision }

@@ -21,6 +21,9 @@ export const cannotUpdate = ({ contact, state }: Site): boolean =>
 export const hasOutsider = ({ cause, contact, state }: Site): boolean =>
   contact === 'reachable' && state !== 'removed' && cause?.code === 'outside-fleet'
 
-/** Whether a VM of the site has not passed its checks, while a hold or a waiting rollout keeps the fleet from replacing its system. */
+/**
+ * Whether a VM of the site has not passed its health checks, while `fleet hold` or a waiting rollout keeps the fleet
+ * from replacing the VM's system.
+ */
 export const hasUnproven = ({ cause, contact, state }: Site): boolean =>
   contact === 'reachable' && state !== 'removed' && cause?.code === 'unproven'

@@ -55,7 +55,8 @@ export function register(state: Registry, command: Begun): Outcome<undefined> {
     state.generations = { ...state.generations, [site]: { generation: next, member: by, rivals } }
     return ok(undefined)
   }
-  // The proposed generation does not replace the registered generation, so it is recorded as a rival.
+  // The proposed generation of the site's log does not replace the one that the mesh has registered, so it is recorded
+  // as a rival, a competing recovery of the same log.
   if (!known.rivals.some(isSame))
     known.rivals = [...known.rivals, { generation: next, member: by }].slice(-RIVALS_MAX)
   return failed({
@@ -66,11 +67,14 @@ export function register(state: Registry, command: Begun): Outcome<undefined> {
   })
 }
 
-/** Whether a generation was started without knowledge of the registered generation. */
+/**
+ * Whether a recovery started the generation `of` of a site's log without knowledge of the generation that is registered
+ * in the mesh's log.
+ */
 export function isRival(registered: Registered | undefined, of: number): boolean {
   if (registered === undefined || of === registered.generation) return false
-  // Two generations with the same ordinal were started from the same log, and the mesh has chosen the registered
-  // generation.
+  // Two generations (recovered histories of a group's log) with the same ordinal were started from the same log, and
+  // the mesh has chosen the generation that is registered in its own log.
   const isSibling = partsOf(of).ordinal === partsOf(registered.generation).ordinal
   return isSibling || registered.rivals.some((each) => each.generation === of)
 }

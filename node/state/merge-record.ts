@@ -19,7 +19,10 @@ import { type Membership, membershipIn, membershipOf } from './site-fleets.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import { partOf } from './vm-changes.ts'
 
-/** Everything that a record's version covers, with the epoch. Grants from below level OWNED_FACTS have no version. */
+/**
+ * All fields that the version of a VM's record covers, with the epoch. A grant (a host's local record that entitles it
+ * to run the VM) from below feature level OWNED_FACTS has no version.
+ */
 export type WholeRecord = VmRecord & {
   readonly epoch: Epoch
   readonly deleting: boolean
@@ -31,7 +34,8 @@ export type WholeRecord = VmRecord & {
 export function mergeRecords(held: WholeRecord, logged: WholeRecord | undefined): WholeRecord {
   if (logged === undefined) return held
   if (compareEpochs(logged.epoch, held.epoch) > 0) return logged
-  // A grant with a version has every change from before there were versions, which a log without one may lack.
+  // The host's record of the VM wins if the log's record has no version. A host's record with a version has every
+  // change from before there were versions, which the log's record may lack.
   if (!held.version || !logged.version || compareHomes(held.epoch, logged.epoch) !== 0) return held
   const lost = partsAhead(held.version, logged.version)
   for (const part of partsAhead(logged.version, held.version)) if (part !== 'disks') lost.delete(part)
@@ -46,7 +50,10 @@ export function mergeRecords(held: WholeRecord, logged: WholeRecord | undefined)
   }
 }
 
-/** Two changes may each be valid, and not together. The VM then keeps the spec that its host has, but for a bar. */
+/**
+ * Merges the VM spec that the host has with the spec in the recovered log. Two changes may each be valid, but not
+ * together. The VM then keeps the spec that its host has, except for the key `barred`, which forbids it to start.
+ */
 function mergeSpecs(held: string, logged: string, lost: ReadonlySet<string>): string {
   const own = JSON.parse(held) as object
   const merged = withParts(JSON.parse(logged) as object, own, lost)
@@ -56,7 +63,10 @@ function mergeSpecs(held: string, logged: string, lost: ReadonlySet<string>): st
   return Buffer.byteLength(spec) > SPEC_BYTES_MAX ? held : spec
 }
 
-/** Merges a grant with the record that a site's state has of its VM, if there is one. */
+/**
+ * Merges a grant (a host's own record of a VM that it may run) with the record of that VM in the site's state, if there
+ * is one.
+ */
 export function mergeGrant(state: SiteState, grant: Grant): WholeRecord {
   const logged = state.vms[grant.vm]
   return mergeRecords(wholeRecord(grant, membershipOf(grant)), logged && loggedRecord(state, logged))
@@ -74,7 +84,10 @@ const wholeRecord = (vm: Grant | SiteVm, membership: Membership | undefined): Wh
   ...(membership && { membership }),
 })
 
-/** Returns `base` with the keys of these parts as `source` has them. The keys are in the order of `source`, if it gives any. */
+/**
+ * Returns `base` with the values of `source` for the keys that belong to the given parts of a VM's record. The keys are
+ * in the order of `source`, if it gives any.
+ */
 function withParts<T extends object>(base: T, source: T, parts: ReadonlySet<string>): T {
   if (parts.size === 0) return base
   const entries = Object.keys({ ...source, ...base }).map((key): [string, unknown] => [

@@ -70,12 +70,12 @@ const meshFleet = record({
   isOfHosts,
   /** The fleet's revisions, the newest last. The newest stable revision is never dropped. */
   revisions: list(listedRevision, REVISIONS_KEPT),
-  /** The last open wave of the candidate's rollout. Waves are counted from 1. */
+  /** The last wave of sites that is open in the rollout of the fleet's candidate revision. Waves are counted from 1. */
   wave: integer(0, WAVES_MAX),
   isPaused: boolean,
   /**
-   * The number of steps in the candidate's rollout so far. Each step names the count that it has seen, as a
-   * compare-and-set.
+   * The number of steps so far in the rollout of the fleet's candidate revision. Each step names the count that it has
+   * seen, as a compare-and-set.
    */
   steps: integer(0, 2 ** 32),
   /** The generation of the mesh's group when the newest revision was published. */

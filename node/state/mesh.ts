@@ -76,7 +76,7 @@ export const sleep = since(PLACEMENT, optional(record({ isAsleep: boolean, level
 export const wallMs = integer(0, 2 ** 48)
 export const secretHash = matching(/^[0-9a-f]{64}$/, 'a SHA-256 in hex')
 
-/** The fields that identify a move, from its intent on. */
+/** The fields that identify a move, from the first log entry that announces it onwards. */
 export const moveFields = {
   m: ulid,
   vm: vmId,
@@ -116,7 +116,7 @@ const moveShape = record(
      */
     generation: optional(generation),
     named,
-    /** A power state that was requested at an earlier home, which the VM has left by move `m`. */
+    /** A power state that was requested at a site that the VM has left by move `m`. */
     wish: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, ...pendingPower }))),
     recovered: since(PAIRS, optional(recovered)),
   }),
@@ -133,7 +133,7 @@ export const tokenTerms = {
   sponsor,
   /** Whether a site that is founded with the token is limited. If absent, `newSites` decides. */
   limited: since(SITE_RIGHTS, optional(boolean)),
-  /** The end of the rights of the operator that the token admits. */
+  /** The time at which the rights expire for the operator that the token admits. */
   endsMs,
   /** Other peers that accept the token, so that it still works when its issuer is gone. */
   deputies: since(UNATTENDED, optional(list(peerId, DEPUTIES_MAX))),
@@ -224,7 +224,10 @@ const stateShape = record({
     }),
     TOKENS_MAX + SHELF_TOKENS_MAX,
   ),
-  /** The homes of VMs, where they differ from the default: the site that created the VM, with 1 as the epoch's `E`. */
+  /**
+   * The home of each VM (the site that it belongs to), where it differs from the default. The default is the site that
+   * created the VM, with 1 as the ownership epoch's `E`, which rises when the home changes.
+   */
   homes: dictionary(
     record({
       site: siteId,

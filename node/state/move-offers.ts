@@ -32,8 +32,8 @@ type Move = {
 }
 
 /**
- * Returns why a take, the log entry that completes a move, is refused. Returns undefined if its offer is valid, or if
- * the source's release is too old to name a generation.
+ * Returns why a take, the log entry that completes a move, is refused. Returns undefined if the source offered the VM
+ * in the log's current generation, or if the source's release is too old to name a generation.
  */
 export function staleOffer(
   state: Recovering,

@@ -53,11 +53,17 @@ const networkShape = record({
    * after a recovery.
    */
   blocks: dictionary(record({ site: siteId, pool: text(26, 0) }), BLOCKS_MAX),
-  /** The addresses whose holders were deleted outside the site that issued them, so that this site can issue them again. */
+  /**
+   * The addresses whose holders, such as VMs, were deleted outside the site that issued the address. They are listed so
+   * that the issuing site can use them again.
+   */
   returned: dictionary(serial, ADDRESSES_MAX),
-  /** The generation of the mesh's group in which `blocks` was last known to be complete. */
+  /**
+   * The generation of the mesh's Raft group, which each recovery raises, in which the address blocks in `blocks` were
+   * last known to be complete.
+   */
   generation,
-  /** For each site, the generation in which it has reported its blocks. */
+  /** For each site, the generation of the mesh's log in which it has reported its blocks of IP addresses. */
   reported: dictionary(generation, SITES_MAX),
 })
 export type MeshNetwork = Of<typeof networkShape>
@@ -88,8 +94,8 @@ export const networkNamed = (mesh: Mesh, wanted: string): MeshNetwork | undefine
   networksOf(mesh).find((each) => each.name === wanted)
 
 /**
- * Chooses the block size of a subnet. The first two blocks of all sites together take at most a quarter of the subnet,
- * if it is large enough for that.
+ * Chooses the size of the address blocks that sites get from a subnet. The first two blocks of all sites together take
+ * at most a quarter of the subnet, if it is large enough for that.
  */
 export function blockSizeFor(of: string, sites: number): number {
   const size = 2 ** Math.floor(Math.log2(rangeOf(of).size / (8 * Math.max(4, sites))))
@@ -102,7 +108,7 @@ export const blockCount = (network: MeshNetwork): number =>
 export const freeBlocks = (network: MeshNetwork): number =>
   blockCount(network) - Object.keys(network.blocks).length
 
-/** Returns the number of free blocks, less one block for each site that has none yet. */
+/** Returns the number of the network's free address blocks, less one block for each site that has none yet. */
 export function spareBlocks(mesh: Mesh, network: MeshNetwork): number {
   const served = new Set(Object.values(network.blocks).map(({ site }) => site))
   return freeBlocks(network) - Object.keys(mesh.sites).filter((site) => !served.has(site)).length
@@ -116,15 +122,18 @@ export const blocksOf = ({ blocks }: MeshNetwork, poolId: string): number[] =>
     .filter((at) => blocks[at]?.pool === poolId)
     .map(Number)
 
-/** Returns the sites whose reports a recovered mesh needs before it grants a block. */
+/**
+ * Returns the sites whose reports a recovered mesh needs before it gives a block of the network's IP addresses to a
+ * site.
+ */
 export const unreported = (mesh: Mesh, network: MeshNetwork): string[] =>
   network.generation === generationOf(mesh)
     ? []
     : Object.keys(mesh.sites).filter((site) => network.reported[site] !== generationOf(mesh))
 
 /**
- * Returns the site's address pool if it may issue addresses, which requires that it belongs to the current generations
- * of both logs.
+ * Returns the site's address pool if it may issue addresses. For that, the pool must belong to the current generations
+ * of the site's log and of the mesh's log.
  */
 export const openPool = (
   site: Recovering & { readonly pool?: Pool | undefined },

@@ -16,8 +16,8 @@ export const pairOf = ({ epoch, pair }: SiteVm): Pair | undefined =>
   pair !== undefined && compareEpochs(pair.epoch, epoch) === 0 ? pair : undefined
 
 /**
- * Returns the VM's standby, even from an earlier epoch, because the standby's capacity stays reserved until the VM's
- * new host sets a new pair.
+ * Returns the VM's standby host, even from an earlier ownership epoch, because the standby's capacity stays reserved
+ * until the VM's new host pairs with a standby again.
  */
 export const standbyOf = ({ host, pair }: SiteVm): PeerId | undefined =>
   pair?.standby === host ? undefined : pair?.standby
@@ -28,7 +28,8 @@ export const reservedAt = (vm: SiteVm): PeerId | undefined =>
 
 /**
  * Whether the standby may take the VM over once the lease has ended. It may not during a move, which may have given the
- * VM to another host. Nor may it after a recovery, which may have lost the entry that disarmed the VM.
+ * VM to another host. Nor may it after a recovery of the site's log, which may have lost the entry that turned off the
+ * VM's automatic takeover.
  */
 export function isArmed(state: Recovering, vm: SiteVm): boolean {
   const pair = pairOf(vm)

@@ -48,9 +48,9 @@ const progress = {
   peer: optional(text(64)),
   /** Whether `peer` has reported that it has the job. */
   hasJob: optional(boolean),
-  /** The number of the step's earlier jobs. */
+  /** The number of earlier jobs that have attempted this step of the plan. */
   retries: optional(integer(0, 1_024)),
-  /** The number of similar steps that can run in parallel. If absent, there is no limit. */
+  /** The number of similar steps of the plan that can run in parallel. If absent, there is no limit. */
   atOnce: optional(integer(1, 1_024)),
   /**
    * Three JSON texts for the operator: the forecast that `atOnce` is based on, and the warnings or the refusal that the

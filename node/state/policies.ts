@@ -13,7 +13,7 @@ import { wallMs } from './plans.ts'
 
 const versionNumber = integer(0, 2 ** 32)
 export const policyFields = {
-  /** The keys that the operator has written, as JSON (node/placement/policy/schema.ts). */
+  /** The keys of the site's placement policy that the operator has written, as JSON (node/placement/policy/schema.ts). */
   text: text(POLICY_LENGTH_MAX),
   atMs: wallMs,
   /** For a rollback, the version whose keys it restores. 0 is the default policy. */

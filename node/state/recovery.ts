@@ -27,14 +27,17 @@ export const generation = integer(0, 2 ** 40)
 
 /** The member that started the generation; empty when it was rebuilt from a host's own records. */
 export const member = text(MEMBER_ID_LENGTH_MAX, 0)
-/** The generations that a generation replaces, oldest first. */
+/** The earlier generations of a group's log that the generation from a recovery replaces, oldest first. */
 export const lineage = list(generation, LINEAGE_MAX)
 
 const recoveryShape = record({
   generation,
   by: optional(member),
   before: optional(lineage),
-  /** Hosts that have not presented all their grants in this generation, removed ones included. */
+  /**
+   * The hosts, including removed ones, that have not yet presented all their grants (their permissions to run VMs) to
+   * this generation of the recovered group.
+   */
   unheard: dictionary(boolean, 2 * PEERS_MAX),
 })
 export type Recovery = Of<typeof recoveryShape>
@@ -47,8 +50,9 @@ export type Recovering = { readonly recovery?: Recovery | undefined }
 export const generationOf = ({ recovery: found }: Recovering): number => found?.generation ?? 0
 
 /**
- * Placeholders in `unheard` for hosts that joined after the backup or saved file from which the generation was started.
- * The number of those hosts is unknown, so these entries are never removed.
+ * Placeholders in `unheard`, the hosts that have yet to report their VMs to a recovered log. They stand for hosts that
+ * joined after the backup or saved file from which the log's generation was started. The number of those hosts is
+ * unknown, so these entries are never removed.
  */
 const UNKNOWN_HOSTS = { backup: '*', file: '**' } as const
 export const isUnknownHost = (host: PeerId): boolean => host.startsWith(UNKNOWN_HOSTS.backup)
@@ -57,34 +61,41 @@ export const isUnknownHost = (host: PeerId): boolean => host.startsWith(UNKNOWN_
 export const isFromBackup = ({ recovery: found }: Recovering, member: string): boolean =>
   found?.by === member && found.unheard[UNKNOWN_HOSTS.backup] === true
 
-/** Returns the hosts that have not presented all their grants. The list is empty in a group that was never recovered. */
+/**
+ * Returns the hosts that have not presented all their grants (their rights to run VMs) to the recovered group. The list
+ * is empty in a group that was never recovered.
+ */
 export const silentIn = ({ recovery: found }: Recovering): PeerId[] => Object.keys(found?.unheard ?? {})
 
-/** Whether a host has not presented all its grants. */
+/** Whether a host has not yet reported all its grants (its stored rights to run VMs) to the recovered group. */
 export const isUnheard = ({ recovery: found }: Recovering, host: PeerId): boolean =>
   found?.unheard[host] === true
 
-/** Records that a host has presented all its grants in the generation `in_`. */
+/**
+ * Records that a host has reported all its grants (its records of the VMs that it may run) to the recovered log of
+ * generation `in_`.
+ */
 export function heard({ recovery: found }: Recovering, host: PeerId, in_: number): undefined {
   if (found?.generation === in_) delete found.unheard[host]
 }
 
 /**
- * The fields of a move's cancel. `begun` is the generation in which the move may have been taken, as far as its source
- * knows. It is absent or 0 if unknown.
+ * The fields of the command that cancels a move. `begun` is the log generation in which the destination may have taken
+ * the VM, as far as the move's source knows. It is absent or 0 if unknown.
  */
 export const begun = {
   begun: optional(generation),
   /**
-   * Whether `begun` must equal the current generation for the cancel to be safe. Without this field any higher number
-   * counts too, although it may be a rival's.
+   * Whether `begun` must equal the log's current generation for the move to be cancelled safely. Without this field any
+   * higher number counts too, although it may come from a rival recovery of the same log.
    */
   only: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
 }
 
 /**
  * Returns the fields `begun` and `only` for a group of the given feature level. Members of an older release compare the
- * numbers, and a rival's number may be higher, so they get either their own generation or 0.
+ * numbers of the log's generations, and a rival recovery of the same log may have a higher number, so they get either
+ * their own generation or 0.
  */
 export const onlyIn = (
   { generation: current, level }: { readonly generation: number; readonly level: number },
@@ -94,7 +105,10 @@ export const onlyIn = (
     ? { begun: begunIn, only: true }
     : { begun: begunIn === current ? begunIn : 0 }
 
-/** Whether a lost log entry may have taken the move. `host` is the move's destination, if it is still known. */
+/**
+ * Whether a log entry that a recovery has lost may have completed the move. `host` is the move's destination, if it is
+ * still known.
+ */
 export function isUncertain(
   state: Recovering,
   { begun: of = 0, only = false }: { readonly begun?: number; readonly only?: boolean },

@@ -31,7 +31,10 @@ export const invitationFields = {
   /** The hash of the checks that the source of the VM's move may run in its guest. */
   checks: optional(text(64)),
 }
-/** The site's invitations, by the id of the invited peer or VM. */
+/**
+ * The invitations with which a site that demands signatures lets hosts and VMs in, keyed by the id of the invited peer
+ * or VM.
+ */
 export const invitations = since(
   FLEETS,
   optional(dictionary(record({ ...invitationFields, isUsed: optional(boolean) }), SITE_VMS_MAX)),

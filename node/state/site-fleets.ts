@@ -34,7 +34,7 @@ const digest = text(64, 0)
 const json = text(2 * SPEC_BYTES_MAX)
 const timeMs = integer(0, 2 ** 52)
 
-/** An edition is a revision as it applies to one VM. */
+/** An edition is a fleet's revision as it applies to one VM. */
 const edition = record({
   revision: revisionNumber,
   digest,
@@ -86,12 +86,18 @@ export const member = record({
     TRANSITIONS,
     optional(record({ isRestore: boolean, was: optional(json), revision: optional(diskRevision) })),
   ),
-  /** The id of the VM's last renewal. The labels of its system disks must name that renewal (disk-labels.ts). */
+  /**
+   * The id of the VM's last renewal (a fleet's replacement of its system disks). The labels of its system disks must
+   * name that renewal (disk-labels.ts).
+   */
   renewed: since(OWNED_FACTS, optional(text(26, 0))),
 })
 export type Member = Of<typeof member>
 
-/** A VM's place in a fleet. The VM's grant has a copy, from which a recovered log learns of an update that it has lost. */
+/**
+ * A VM's place in a fleet. The VM's grant (its host's stored right to run it) has a copy, from which a recovered log
+ * learns of an update that it has lost.
+ */
 export const membership = record({ fleet: name, member })
 export type Membership = Of<typeof membership>
 
@@ -141,14 +147,17 @@ export const fleetOfVm = ({ fleets = {} }: WithFleets, id: VmId): SiteFleet | un
     members.some(({ phase, vm }) => vm === id && phase !== 'released'),
   )
 
-/** Returns the fleet's members, with this member in the place of its index. */
+/** Returns the fleet's members (its VMs at this site), with `next` in place of the member that has the same index. */
 export const withMember = ({ members }: SiteFleet, next: Member | undefined): Member[] =>
   members
     .filter(({ index }) => index !== next?.index)
     .concat(next ?? [])
     .sort((a, b) => a.index - b.index)
 
-/** Returns a VM's place in its fleet. `failingMs` is left out, because it is not worth a write of the grant. */
+/**
+ * Returns a VM's place in its fleet. `failingMs` is left out, because it is not worth rewriting the grant, the host's
+ * on-disk record of the VM.
+ */
 export function membershipIn(site: WithFleets, id: VmId): Membership | undefined {
   const fleet = fleetOfVm(site, id)
   const found = fleet?.members.find(({ vm }) => vm === id)

@@ -1,7 +1,7 @@
 /**
  * Decides whether a site can be removed. It can if it has no peers, and no VM is known to be there. `force` gives up
- * VMs on hosts that were removed. Such a host keeps its disks and grants. If it joins again, it brings its site back
- * under the old id, so that its VMs have their home again.
+ * VMs on hosts that were removed. Such a host keeps its disks and its permissions (grants) to run those VMs. If it
+ * joins again, it brings its site back under the old id, so that its VMs have their home site again.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { TRANSITIONS } from '../../protocols/features.ts'
@@ -37,7 +37,8 @@ export function refusesSiteRemoval(state: MeshState, id: string, force = false):
  */
 export function cancelMovesFrom(state: MeshState, site: string): void {
   for (const move of Object.values(state.moves)) {
-    // After a recovery the destination may yet prove that it has taken the VM.
+    // A move is not cancelled if its destination has not reported since a recovery of the log, because that host may
+    // yet prove that it has taken over the VM.
     if (move.from !== site || move.state !== 'intended' || isUnheard(state, move.host)) continue
     Object.assign(move, { state: 'cancelled', why: reasonAt({ say: 'by-force' }, TRANSITIONS), spec: '' })
   }

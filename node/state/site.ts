@@ -151,7 +151,10 @@ const vmShape = record(
      * decreases.
      */
     askedMs: since(PAIRS, optional(agreedMs)),
-    /** The newest move for which a power state that was requested at the VM's earlier home has been handled here. */
+    /**
+     * The id of the newest move for which this site has handled a start or stop that was requested at the VM's previous
+     * site.
+     */
     settled: since(MOVES_ACROSS_RECOVERIES, optional(ulid)),
     origin: since(POINTS, optional(origin)),
     /** The state of the VM's synchronous copy and its standby. Read it with pair-status.ts. */
@@ -192,8 +195,8 @@ const stateShape = record({
   recovery,
   /**
    * The VMs that were deleted here, the oldest first. None of them may return. `name` is set for a VM that was deleted
-   * by force, without its host. That tombstone's epoch is higher than the host's grant, so the host stops the VM when
-   * it returns.
+   * by force, without its host. That tombstone's epoch is higher than the epoch under which the host may run the VM, so
+   * the host stops the VM when it returns.
    */
   tombstones: optional(
     list(record({ vm: vmId, epoch, name: since(FORCED_DELETIONS, optional(name)) }), TOMBSTONES_MAX),
@@ -228,7 +231,10 @@ const stateShape = record({
   pool: since(NETWORKS, optional(pool)),
   fleets: since(FLEETS, optional(siteFleets)),
   volumes: since(RUNTIMES, optional(list(volumeRecord, VOLUME_RECORDS_MAX))),
-  /** The ids of the origins that their proposers have withdrawn, the oldest first (site-commands/withdrawals.ts). */
+  /**
+   * The `origin` ids of the restores, failovers and creations from recovery points that their proposers have withdrawn,
+   * the oldest first (site-commands/withdrawals.ts).
+   */
   withdrawn: since(OWNED_FACTS, optional(list(ulid, WITHDRAWALS_KEPT))),
 })
 

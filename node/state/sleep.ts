@@ -56,7 +56,10 @@ export const sleeper = record({
 
 export const sleepOrder = {
   id: ulid,
-  /** The kind of job. A `test` is a sleep followed by a wake. A `step` is a plan's sleep, which moves no VM. */
+  /**
+   * The kind of job that puts a host to sleep or wakes it. A `test` is a sleep followed by a wake. A `step` is a sleep
+   * that is one step of a plan, such as a rebalancing, and moves no VM.
+   */
   does: oneOf('sleep', 'step', 'test', 'wake'),
   /** The reason for the job, which is empty if an operator has asked for it. */
   why: sleepText,

@@ -18,7 +18,10 @@ export const spareFields = {
   anew: list(vmId, FLEETS_MAX * FLEET_COUNT_MAX),
 }
 
-/** The record of a replacement. `id` is the id of its token, and `peer` is the spare, once it has joined. */
+/**
+ * The record of a dead host's replacement by a spare host. `id` is the id of its join token, and `peer` is the spare,
+ * once it has joined.
+ */
 const spare = record({ id: ulid, ...spareFields, peer: optional(peerId) })
 export type Spare = Of<typeof spare>
 export const spares = dictionary(spare, SPARES_MAX)

@@ -17,8 +17,8 @@ import type { SiteState, SiteVm } from './site.ts'
 import { agreedSpec, tieTerms } from './vm-spec.ts'
 
 /**
- * A VM in a placement group. `at` is its host, label value or site, depending on the tie, and `to` is where it is
- * moving.
+ * A VM in a placement group. `at` is its host, label value or site, depending on the group's `apart` or `together`
+ * rule, and `to` is where it is moving.
  */
 export type Member = {
   readonly id: VmId
@@ -44,8 +44,8 @@ export type Arrival = 'joins' | 'leads' | 'failover'
 const NAMED_MAX = 3
 
 /**
- * Returns how a VM would break a hard tie at `place`. Where the members' ties differ, the strictest settings hold for
- * all.
+ * Returns how a VM would break a hard tie (an `apart` or `together` rule) at `place`, which is a host, a label value or
+ * a site. Where the rules of the group's VMs differ, the strictest settings hold for all.
  */
 export function whyBroken(
   tie: Tie,
@@ -100,8 +100,8 @@ export function tiesOf(vm: { readonly spec: string }): readonly AgreedTie[] {
 export const isBySite = ({ by }: Tie): boolean => by === 'site'
 
 /**
- * Returns the value by which a tie compares hosts: the host's id, or its value of the label `by`. All hosts without the
- * label share one value.
+ * Returns the value by which an `apart` or `together` rule compares hosts: the host's id, or its value of the label
+ * `by`. All hosts without the label share one value.
  */
 export function placeOf({ hosts }: SiteState, host: PeerId, { by }: Tie): string {
   const labels = hosts[host]?.labels
@@ -109,7 +109,10 @@ export function placeOf({ hosts }: SiteState, host: PeerId, { by }: Tie): string
   return Object.hasOwn(labels, by) ? `${labels[by]}` : ''
 }
 
-/** Returns the VMs in `all` that may share a group with a VM in `some`. This lets callers skip most VMs of a large site. */
+/**
+ * Returns the VMs in `all` that may share an `apart` or `together` placement group with a VM in `some`. This lets
+ * callers skip most VMs of a large site.
+ */
 export function fellowsOf<Vm extends { readonly spec: string }>(
   some: readonly { readonly spec: string }[],
   all: readonly Vm[],

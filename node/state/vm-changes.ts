@@ -17,7 +17,10 @@ type Changes = { readonly [K in keyof VmRecord]?: VmRecord[K] | undefined } & {
   readonly deleting?: boolean
   /** The version of a merged record (merge-record.ts), which is stored instead of a raised version. */
   readonly version?: RecordVersion | undefined
-  /** Whether the caller has changed the VM's member in its fleet, which the version covers too. */
+  /**
+   * Whether the caller has changed the fleet's record of this VM as a member, which the version of the VM's record
+   * covers too.
+   */
   readonly hasNewMembership?: boolean
 }
 
@@ -31,7 +34,10 @@ const PARTS: Readonly<Record<string, readonly string[]>> = {
   protect: ['failover'],
 }
 
-/** Returns the part to which a key of a record or of its spec belongs. A part is versioned and merged as a whole. */
+/**
+ * Returns the part (a group of related keys) to which a key of a VM's record or spec belongs. A part is versioned and
+ * merged as a whole.
+ */
 export const partOf = (key: string): string =>
   Object.keys(PARTS).find((part) => PARTS[part]?.includes(key)) ?? /^\w{1,32}/.exec(key)?.[0] ?? 'other'
 
@@ -41,7 +47,8 @@ export function changeRecord(
   { hasNewMembership, ...changes }: Changes,
   at: At,
 ): void {
-  // The lost log may have committed another entry in place of an uncommitted one, and counted it with the same number.
+  // An uncommitted entry that a recovery applies does not raise the version of the VM's record. The lost log may have
+  // committed another entry in its place, and counted that entry with the same number.
   if (at.level >= OWNED_FACTS && at.isUncommitted !== true && !('version' in changes)) {
     const keys = [...changedKeys(vm, changes), ...(hasNewMembership ? ['membership'] : [])]
     if (keys.length > 0) vm.version = raiseVersion(vm.version ?? [], keys.map(partOf), generationOf(state))
@@ -52,7 +59,10 @@ export function changeRecord(
     else Reflect.set(vm, key, value)
 }
 
-/** A start or stop counts even if the log has that state already, because the VM's host may have the opposite state. */
+/**
+ * Returns the changed keys of a VM's record and spec. A start or stop counts as a change even if the log has that state
+ * already, because the VM's host may have the opposite state.
+ */
 function changedKeys(vm: SiteVm, { spec = vm.spec, ...fields }: Changes): string[] {
   const before = JSON.parse(vm.spec) as object
   const after = JSON.parse(spec) as object

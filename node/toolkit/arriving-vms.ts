@@ -76,8 +76,8 @@ function reportOf(
   const digest = observation.digest(to)?.digest
   if (digest === undefined || digest.vmsTotal > digest.vms.length) return 'incomplete'
   // The mesh's log forgets the move of a deleted VM a moment after the site does. So a VM that has vanished from the
-  // digest was deleted, unless the digest named it under the epoch of an earlier stay: then it had moved away, and is
-  // now coming back.
+  // site's digest (its published list of VMs) was deleted, unless the digest named it under the epoch of an earlier
+  // stay: then it had moved away, and is now coming back.
   const dropped = observation.earlierEpoch(to, vm)
   return dropped !== undefined && isOfHome(dropped, takenEpoch(move)) ? 'deleted' : 'earlier'
 }

@@ -14,7 +14,7 @@ import { memory } from './feature.ts'
  */
 const WAIT_MS = 1_500
 
-/** The sites whose answers are awaited. */
+/** The sites that were asked for their current load, and have not answered yet. */
 const askingOf = memory(() => new Set<string>())
 
 /** Asks sites for their current load. Waits, for at most WAIT_MS, only for the sites whose load is older than STALE_MS. */

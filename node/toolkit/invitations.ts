@@ -23,7 +23,10 @@ type Inviter = {
   readonly ports: Pick<Context['ports'], 'clock'>
 }
 
-/** Records an invitation in the site's log. `id` is the id of a VM, or of a peer that joins the site. */
+/**
+ * Records an invitation, a permission given in advance, in the site's log. `id` is the id of a VM that may move, or of
+ * a peer that joins the site.
+ */
 export function* invite(inviter: Inviter, id: string, checks?: Checks): Routine {
   const nowMs = Math.floor(inviter.ports.clock.wallMs())
   const terms = { untilMs: nowMs + INVITATION_MS, ...(checks && { checks: digestOf(checks) }) }
@@ -48,8 +51,9 @@ export function isHere(context: Context, typed = 'auto'): boolean {
 }
 
 /**
- * Gets a move's invitation at the peer where `vm move` was typed. A site that moves a VM to itself needs no signature.
- * If the source has no role at the destination, this site uses its own role there to get the invitation.
+ * Gets a move's invitation (the destination site's permission, given in advance) at the peer where `vm move` was typed.
+ * A site that moves a VM to itself needs no signature. If the source has no role at the destination, this site uses its
+ * own role there to get the invitation.
  */
 export function* inviteOwnMove(context: Context, call: CallOf<'vm.move'>): Routine {
   const { agreement, border, config } = context

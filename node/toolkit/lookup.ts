@@ -94,7 +94,7 @@ export function reportedVms(context: Context): FoundVm[] {
     site: config.identity.siteName,
     siteId: config.identity.site,
   }))
-  // The site that a VM came from may still report it after it was deleted here.
+  // Deleted VMs count as known, because the site that a VM came from may still report it after it was deleted here.
   const known = new Set([
     ...own.map(({ id }) => id),
     ...(agreement.site.state.tombstones ?? []).map(({ vm }) => vm),

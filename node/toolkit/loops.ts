@@ -27,14 +27,14 @@ export type Loop<C> = {
    */
   readonly level?: number
   /**
-   * Returns whether there is work, or a list of keys that each need passes of their own. It is called after each change
-   * of replicated state or of a guest, after each pass and every LOOK_MS, so it must be cheap. A loop that watches the
-   * time stays due.
+   * Returns whether the loop has work, or a list of keys that each need their own calls of `run`. It is called after
+   * each change of replicated state or of a guest, after each `run` and every LOOK_MS, so it must be cheap. A loop that
+   * watches the time stays due.
    */
   readonly due: (context: C) => boolean | readonly string[]
-  /** The pause before each pass. */
+  /** The pause before each pass of the background loop. */
   readonly delayMs: number | ((context: C, key: string) => number)
-  /** The additional pause after a pass that has failed. */
+  /** The additional pause after a pass (one call of this loop's `run`) has failed. */
   readonly retryMs?: number
   readonly run: (context: C, key: string) => Routine<Rest | void> | Rest | void
   /**
@@ -42,16 +42,22 @@ export type Loop<C> = {
    * attempts.
    */
   readonly isFailing?: (context: C) => boolean
-  /** Clears the state that the passes have kept. It is called when this peer loses the leadership or stops. */
+  /**
+   * Clears the state that the loop has kept between its passes. It is called when this peer loses the leadership or
+   * stops.
+   */
   readonly end?: (context: C) => void
 }
 
-/** The result of a pass that has nothing to do until the next change, or until `restMs` has passed. */
+/**
+ * The result of one run of a background loop that has nothing to do until the next change, or until `restMs` has
+ * passed.
+ */
 export type Rest = {
   readonly restMs: number
   /**
-   * The failure of background work that the passes have spawned and retry themselves. It is recorded like the failure
-   * of a pass.
+   * The failure of background work that the loop's passes have spawned and retry themselves. It is recorded like the
+   * failure of a pass.
    */
   readonly failure?: Failure | undefined
 }
@@ -61,7 +67,7 @@ export type LoopFailure = {
   readonly code: Failure['code']
   readonly why: string
   readonly atMs: number
-  /** The number of failed passes since this peer started. */
+  /** The number of failed runs of the loop since this peer started. */
   readonly count: number
   /** Whether work that has failed is still to be done. */
   readonly isFailing: boolean
@@ -182,7 +188,8 @@ class RunningLoop<C extends Peer> {
       const { failure, restMs } = outcome.value ?? { restMs: spinMs }
       if (failure === undefined) this.#failing.delete(key)
       else if (failure !== this.#failing.get(key)) this.#noteFailure(key, failure)
-      // The loop does not pause if a change came during the pass, because the pass may have missed that change.
+      // The loop does not pause if the state changed during its latest run, because that run may have missed the
+      // change.
       if (restMs > 0 && changes === this.#changes) this.#rest(key, restMs)
     } else {
       this.#noteFailure(key, outcome.failure)
@@ -197,7 +204,8 @@ class RunningLoop<C extends Peer> {
     try {
       return yield* routineOf(this.row.run, this.#context, key)
     } finally {
-      // A pass that outlasts the leadership may have stored more state, so `end` runs again.
+      // A run of the loop that outlasts this peer's leadership may have stored more state, so the loop's `end` hook is
+      // called again.
       if (!this.#wasActive) this.row.end?.(this.#context)
     }
   }
@@ -235,8 +243,8 @@ class RunningLoop<C extends Peer> {
 }
 
 /**
- * The pause after a pass that hit a bug. It is long because a recurring bug writes a stack trace to the journal at each
- * pass.
+ * The pause after a pass of a background loop that hit a bug. It is long because a recurring bug writes a stack trace
+ * to the journal at each pass.
  */
 export const AFTER_BUG_MS = 30_000
 /** The interval at which loops check for work that becomes due without a reported change. */

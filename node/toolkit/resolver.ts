@@ -127,8 +127,8 @@ export type Machine = {
 }
 
 /**
- * Asks every site for a VM and its twins (node/vm/twins.ts), before a command starts that machine again.
- *
+ * Asks every site for a VM and its twins, the VMs with the same machine identity (node/vm/twins.ts), before a command
+ * starts that machine again.
  * @param others The ids that twins of the VM are known to have had.
  */
 export function* resolveMachine(context: Context, vm: VmId, others: readonly VmId[]): Routine<Machine> {
@@ -181,8 +181,8 @@ const claimedAt = memory(() => new Set<string>())
 const CLAIM_MS = 30_000
 
 /**
- * Runs `checkNoTwinRuns` for a job that brings a machine back. Two such jobs of this peer would both find no twin, so
- * they take turns.
+ * Checks, for a job that brings a machine back, that no VM with the same machine identity runs (`checkNoTwinRuns`). Two
+ * such jobs of this peer would both pass the check, so they take turns.
  */
 export function* claimMachine(
   context: Context,
@@ -199,7 +199,8 @@ export function* claimMachine(
 function twinsIn(context: Context, { answer, site }: Reply, vm: VmId): Twin[] {
   if (answer === undefined) return []
   if (answer.twins !== undefined) return answer.twins.map((each) => locatedAt(site, each))
-  // A peer of an older release answers only for the exact id, so the twins come from its site's last report.
+  // A peer of an older release answers only for the exact VM id, so the VM's twins (its forks and restored backups)
+  // come from the last report of that peer's site.
   const reported = reportedVms(context).filter(
     ({ id, siteId }) => siteId === site.id && id !== vm && isSameMachine(id, vm),
   )

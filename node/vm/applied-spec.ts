@@ -80,7 +80,8 @@ export function compareSpecs(
     // because overwriting it would let the VM run twice.
     if (key === 'barred' && file.barred === undefined && live.applied?.[key] === undefined) return []
     const before = live.applied?.[key] ?? (CHOSEN.includes(key) ? present : short(DEFAULTS[key]))
-    // Disks only grow and are added, so a change undoes nothing, and there is nothing to overwrite.
+    // The key `disks` never conflicts. Disks only grow and are added, so a change in the spec file undoes nothing on
+    // the VM, and there is nothing to overwrite.
     if (key === 'disks') return [{ key, kind: before === wanted ? 'drift' : 'change' }]
     if (overwrites || before === present) return [{ key, kind: 'change' }]
     if (before === wanted) return [{ key, kind: 'drift' }]

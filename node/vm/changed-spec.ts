@@ -16,8 +16,8 @@ import { whyNotChanged } from './hardware.ts'
 export type Changes = Readonly<Record<string, unknown>>
 
 /**
- * The keys that a patch must not contain. `cloudInit` is among them because cloud-init reads its user data only at the
- * first boot.
+ * The keys that a patch of a VM's spec must not contain. `cloudInit` is among them because cloud-init reads its user
+ * data only at the first boot.
  */
 const KEPT = ['version', 'cloudInit']
 
@@ -31,8 +31,8 @@ const unchangeable = (key: string): Outcome<never> =>
   failed({ code: 'USAGE', why: `${key} of an existing VM cannot be changed: create another VM` })
 
 /**
- * The keys that only Godwit reads, whose new values apply at once. All other keys describe the guest's machine, which
- * is created at each start.
+ * The keys of a VM's spec that only Godwit reads, whose new values apply at once. All other keys describe the guest's
+ * machine, which is created at each start.
  */
 const AT_ONCE: ReadonlySet<string> = new Set([
   'name',

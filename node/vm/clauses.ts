@@ -78,7 +78,8 @@ function checked(clause: Clause): Clause | string {
     case 'label':
       return isOrder && !NUMBER.test(value) ? `${test} compares numbers, and ${value} is none` : clause
     case 'rtt': {
-      // Clauses are stored as text, and released peers read only this form of a duration.
+      // Only durations such as `30ms` or `1.5s` are accepted, because placement clauses are stored as text, and
+      // released peers read only this form.
       if (!isOrder || !/^\d+(\.\d+)?m?s$/.test(value))
         return 'a round trip takes < or >, and a unit: rtt(hq) < 30ms'
       return { ...clause, values: [`${durationMs(value)}`] }
@@ -110,7 +111,7 @@ export function isMet({ test, values }: Clause, value: string | undefined): bool
   return NUMBER.test(value) && ORDERS[test](Number(value), Number(values[0]))
 }
 
-/** Parses clauses, and skips those that only a newer version can read. */
+/** Parses placement conditions such as `disk = ssd`, and skips those that only a newer version can read. */
 export const clausesIn = (texts: readonly string[] = []): Clause[] =>
   texts.map(parseClause).filter((each) => typeof each !== 'string')
 

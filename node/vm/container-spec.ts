@@ -21,7 +21,7 @@ const CHANGES_MIB = 2_048
  */
 const SMALL_VM_MIB_MIN = 192
 
-/** The keys that apply only to a guest with its own firmware and operating system. */
+/** The spec keys that apply only to a guest with its own firmware and operating system. */
 const OF_VMS = ['boot', 'watchdog'] as const
 
 /** No disk can be mounted at /, /proc, /sys or /dev, because the runtime has its own mounts there. */

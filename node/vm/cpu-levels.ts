@@ -19,7 +19,7 @@ const AES = [...V2, 'aes', 'pclmulqdq']
 const V3 = [...AES, 'avx', 'avx2', 'bmi1', 'bmi2', 'f16c', 'fma', 'abm', 'movbe', 'xsave']
 const V4 = [...V3, 'avx512f', 'avx512bw', 'avx512cd', 'avx512dq', 'avx512vl']
 
-/** The features of each level beyond QEMU's model `qemu64`, by their names in QEMU. */
+/** The CPU features that each x86-64 level has beyond QEMU's model `qemu64`, by their names in QEMU. */
 export const CPU_LEVELS: ReadonlyMap<string, readonly string[]> = new Map([
   ['x86-64-v2', V2],
   [DEFAULT_LEVEL, AES],

@@ -92,8 +92,8 @@ export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
 }
 
 /**
- * Returns the images from which the changes make disks. A blank disk is made from the image of a gap, which is one
- * blank sector.
+ * Returns the images from which these disk changes make disks. A blank disk is made from `GAP`, an image of one blank
+ * sector.
  */
 export const imagesFor = (changes: readonly DiskChange[], spec: VmSpec): DiskState =>
   changes.flatMap(({ image, slot }) => (image === undefined ? [] : [diskIn(spec, slot)?.source ?? GAP]))
@@ -111,7 +111,7 @@ const isOtherImage = (spec: VmSpec, disk: SlottedDisk, present: DiskImage | unde
   disk.source.image !== present?.image &&
   (disk.slot === IMAGE_SLOT || !isGap(present))
 
-/** Whether a container or a sidecar is to get another image than that of the state. */
+/** Whether the spec gives a container or a sidecar another image than the one that its disk has in `state`. */
 export const getsImage = (state: DiskState, spec: VmSpec): boolean =>
   isContainer(spec) && slotted(spec).some((disk) => isOtherImage(spec, disk, state[disk.slot]))
 

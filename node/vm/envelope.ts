@@ -20,7 +20,7 @@ import { z } from 'zod'
 import { SEALED_HOSTS_MAX, USER_DATA_LENGTH_MAX } from '../../protocols/limits.ts'
 import { splitSealed } from './sealed-user-data.ts'
 
-/** The names of the site and the project for which an envelope is sealed. */
+/** The names of the site and the project for which an envelope of secrets is encrypted. */
 type Audience = { readonly site: string; readonly project: string }
 export type SecretValues = ReadonlyMap<string, string>
 /** Returns 32 random bytes. */
@@ -55,7 +55,10 @@ export function seal(
   )
 }
 
-/** Returns the site and project that the envelope claims. The claim is authentic only if the envelope opens. */
+/**
+ * Returns the site and project that an envelope of encrypted secrets names. They are authentic only if the envelope can
+ * be decrypted.
+ */
 export function audienceOf(envelope: string): Audience {
   const [, site = '', project = ''] = envelope.split(':', 3)
   return { site, project }
@@ -70,7 +73,10 @@ export function unseal(envelope: string, own: Uint8Array): SecretValues | undefi
   return key && attempt(() => new Map(entries.parse(read(key))))
 }
 
-/** Returns the envelope with its key wrapped for one more host. In a full envelope that host replaces the last host. */
+/**
+ * Returns the envelope of encrypted secrets with its key wrapped for one more host. If its list of hosts is full, that
+ * host replaces the last host.
+ */
 export function sealedAlsoFor(
   envelope: string,
   own: Uint8Array,

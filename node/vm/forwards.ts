@@ -31,7 +31,7 @@ export const forwardsOf = (
   cards: readonly { readonly forwards?: readonly string[] | undefined }[],
 ): Forward[] => cards.flatMap(({ forwards = [] }) => forwards.flatMap((text) => parseForward(text) ?? []))
 
-/** Whether a listener keeps QEMU from listening for a forward. */
+/** Whether a listening socket on the host keeps QEMU from listening for a port forward. */
 export const takes = (listener: Listener, { protocol, address, port }: Forward): boolean =>
   listener.protocol === protocol &&
   listener.port === port &&

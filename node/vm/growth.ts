@@ -30,7 +30,10 @@ const hasSockets = ({ arch, machine = 1, runtime }: Spec): boolean =>
 export const cpusMax = (spec: Spec): number | undefined =>
   hasSockets(spec) ? CPU_SOCKETS.find((most) => spec.cpus <= most) : undefined
 
-/** Returns the number of CPUs with which the guest booted. A spec records that only from layout 5 on. */
+/**
+ * Returns the number of CPUs with which the guest booted. A spec records that only from version 5 of the machine's
+ * hardware layout on.
+ */
 export const bootCpus = ({ cpus, pluggedCpus = 0 }: Spec): number => Math.max(1, cpus - pluggedCpus)
 
 export const bootMemoryMiB = ({ memoryMiB, pluggedMiB = [] }: Spec): number =>

@@ -12,7 +12,7 @@ type Setting = { readonly summary: string } & (
 export const HEALTH_SETTINGS = {
   interval: { summary: 'time between two tries of the checks', otherwise: '10s', longest: '1h' },
   timeout: { summary: 'time after which a check has failed', otherwise: '5s', longest: '1m' },
-  // With the default interval a guest has a minute to reboot.
+  // The default of 6 failures gives a guest a minute to reboot at the default interval.
   failures: { summary: 'failed tries in a row that make the VM unhealthy', otherwise: 6, min: 1, max: 100 },
   startPeriod: {
     summary: 'time after a start in which failures do not count, until the first success',

@@ -22,7 +22,7 @@ type Container = NonNullable<VmSpec['container']>
 type Mount = NonNullable<Container['mounts']>[number]
 
 const SPEC: Table<VmSpec> = {
-  // These keys describe the guest's own machine.
+  // The clone keeps the following keys of the spec, because they describe the guest's own machine.
   version: 'kept',
   name: 'kept',
   machine: 'kept',
@@ -48,7 +48,8 @@ const SPEC: Table<VmSpec> = {
   sidecars: (all) =>
     Object.fromEntries(Object.entries(all).map(([name, sidecar]) => [name, filtered(sidecar, CONTAINER)])),
 
-  // These keys say where the clone's data may be, and whose quota it uses. They give the guest access to nothing.
+  // The following keys of the spec say where the clone's data may be, and whose quota it uses. They are kept because
+  // they give the guest access to nothing.
   project: 'kept',
   pool: 'kept',
   labels: 'kept',
@@ -56,8 +57,8 @@ const SPEC: Table<VmSpec> = {
   // The clone serves no clients, so it belongs to no `apart` or `together` group.
   placement: ({ require }) => require && { require },
 
-  // These keys would give access to resources of the host or the site: bridges, networks and ports, devices, secrets,
-  // workloads, other VMs.
+  // The following spec keys are cleared, because they would give the clone access to resources of the host or the site:
+  // bridges, networks and ports, devices, secrets, workloads, other VMs.
   nics: () => [],
   tags: 'dropped',
   services: 'dropped',
@@ -88,9 +89,11 @@ const DISK: Table<SpecDisk> = {
   seed: 'kept',
   sidecar: 'kept',
   mountable: 'kept',
-  // The site may have a volume of that name. The clone gets the data of the point as an ordinary disk.
+  // The volume's name is dropped, because the site may have a volume of that name. The clone gets the data of the
+  // recovery point as an ordinary disk.
   volume: 'dropped',
-  // A start would fetch this image by its id, even if the image belongs to another VM.
+  // The disk's source image is dropped, because the clone's start would fetch that image by its id, even if the image
+  // belongs to another VM.
   source: 'dropped',
 }
 

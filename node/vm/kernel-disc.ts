@@ -34,7 +34,7 @@ export function keepingKernel<S extends NewSpec>(before: NewSpec, written: S): S
   if (at < 0 || written.disks.some(isDisc)) return written
   const { slot = at, ...disc } = before.disks[at] as Disk
   const hasSlots = written.disks.some((disk) => disk.slot !== undefined)
-  // Volumes are matched by name, so they do not count for the position.
+  // Volumes are matched by name, so they do not count for the position of the kernel's CD-ROM among the disks.
   const position = before.disks.slice(0, at).filter(({ volume }) => volume === undefined).length
   const plain = written.disks.flatMap(({ volume }, index) => (volume === undefined ? index : []))
   const place = plain[position] ?? written.disks.length

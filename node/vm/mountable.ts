@@ -40,7 +40,8 @@ export function withMarks<S extends NewSpec>(spec: S, origins: Origins): Outcome
   const disks = spec.disks.map(({ mountable: _mark, ...disk }) =>
     sharesKernel(spec) ? { ...disk, mountable: true as const } : disk,
   )
-  // Removed disks lose their `mountable` marks too, because a restore can attach them again.
+  // Removed disks also lose the flag `mountable`, which lets the host's kernel mount them, because a restore can attach
+  // them again.
   const removedDisks = sharesKernel(spec)
     ? undefined
     : spec.removedDisks?.map(({ mountable: _mark, ...disk }) => disk)

@@ -63,8 +63,8 @@ function grown(started: VmSpec, next: VmSpec, keys: readonly string[]): VmSpec |
   if (cpus === started.cpus && moreMiB === 0) return started
   const why = whyNoGrowth(started, { cpus, memoryMiB })
   const plugged = moreMiB > 0 && { pluggedMiB: [...(started.pluggedMiB ?? []), moreMiB] }
-  // A NIC of layout 5 has a queue for each CPU that the guest booted with. Older peers do not know the key
-  // `pluggedCpus`.
+  // Hot-plugged CPUs are recorded only from machine layout 5 on, in which a NIC has a queue for each CPU that the guest
+  // booted with. Older peers do not know the key `pluggedCpus`.
   const pluggedCpus = (started.machine ?? 1) >= 5 ? cpus - bootCpus(started) : 0
   return why === undefined
     ? { ...started, cpus, memoryMiB, ...plugged, ...(pluggedCpus > 0 && { pluggedCpus }) }

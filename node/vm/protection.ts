@@ -12,11 +12,14 @@ export const EVERY_MS_MIN = 5_000
 export const DEFAULT_KEEP = '24h,7d,4w'
 export const DEFAULT_BACKUP_KEEP = '24h,7d,4w,6mo'
 export const DEFAULT_RPO = '1m'
-/** The shortest rpo. A replica's age can reach the interval between two points plus the time of a transfer. */
+/**
+ * The shortest recovery point objective (rpo). A replica's age can reach the interval between two recovery points plus
+ * the time of a transfer.
+ */
 export const RPO_MS_MIN = 2 * EVERY_MS_MIN
 /**
- * The longest lifetime of the extra points that are made only for the rpo. One point in each `every` interval, by
- * default each hour, is exempt.
+ * The longest lifetime of the extra recovery points that are made only to meet the recovery point objective (rpo). One
+ * point in each `every` interval, by default each hour, is exempt.
  */
 const BETWEEN_KEEP_MS = UNIT_MS.h
 
@@ -124,7 +127,8 @@ export function lifetimeMs(
 ): number {
   const isFirstOf = (unit: Unit): boolean =>
     beforeMs === undefined || periodOf(unit, beforeMs) !== periodOf(unit, atMs)
-  // A later version may write a rule that this version cannot read. The point is then kept indefinitely.
+  // A later version may write a retention rule that this version cannot read. The recovery point is then kept
+  // indefinitely.
   const spans = parseKeep(keep) ?? [{ unit: 's', ms: Infinity }]
   const isBetween =
     everyMs !== undefined &&

@@ -46,8 +46,8 @@ export const isImageOf = (
 ): boolean => isContainer(spec) && (disk.slot === IMAGE_SLOT || disk.sidecar !== undefined)
 
 /**
- * Whether a system container can rename the folders of its image. Up to layout 3 an older host may run the container,
- * and would not find renamed folders.
+ * Whether a system container can rename the folders of its image. If the spec's `machine` layout is 3 or lower, an
+ * older host may run the container, and would not find renamed folders.
  */
 export const renamesFolders = ({ machine = 1 }: { readonly machine?: number | undefined }): boolean =>
   machine >= 4

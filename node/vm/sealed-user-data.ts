@@ -32,7 +32,8 @@ export const withSealed = (userData: string, sealed: string | undefined): string
  */
 export function splitSealed(userData: string): { text: string; envelopes: string[] } {
   const parts = userData.split(MARK)
-  // An editor may have added a line break after the last envelope.
+  // Trailing whitespace is ignored, because an editor may have added a line break after the last envelope of encrypted
+  // secrets.
   const first = parts.findLastIndex((part, index) => index === 0 || part.trimEnd().includes('\n')) + 1
   return {
     text: parts.slice(0, first).join(MARK),

@@ -4,7 +4,7 @@
  */
 import { z } from 'zod'
 
-/** Maps the key that takes a unit to the key that is stored. */
+/** Maps each spec key that takes a size with a unit to the key under which the size is stored in MiB. */
 export const SPEC_ALIASES = { memory: 'memoryMiB', size: 'sizeMiB' } as const
 
 /**

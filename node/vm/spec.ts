@@ -112,7 +112,7 @@ export const storedSpec = z.strictObject({
     .default('bios')
     .describe('firmware the guest boots with; `secureBoot` and arm64 imply uefi'),
   ...options,
-  // These keys are dropped at their default values, so that older peers can run the VM.
+  // The following spec keys are dropped at their default values, so that older peers can run the VM.
   project: options.project.overwrite((project) => (project === 'default' ? undefined : project)),
   runtime: options.runtime.overwrite((runtime) => (runtime === QEMU ? undefined : runtime)),
   arch: options.arch.overwrite((arch) => (arch === 'x86-64' ? undefined : arch)),

@@ -13,7 +13,7 @@ export type UserDataFiles = {
   /** Reads a VM's user data, which is undefined if the VM has none. */
   get(vm: VmId, done: Done<string | undefined>): void
   remove(vm: VmId, done: Done<void>): void
-  /** The files that existed when this peer started, with their modification times. */
+  /** The files of cloud-init user data that existed when this peer started, with their modification times. */
   readonly found: readonly { readonly vm: VmId; readonly atMs: number }[]
 }
 

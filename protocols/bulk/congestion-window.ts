@@ -40,13 +40,13 @@ const FIRST_PERIOD_MS = 50
 /** The number of periods whose throughput is remembered, 3 s in total. */
 const PERIODS = 6
 /**
- * The idle time after which a new period starts. Such a pause mostly means that there was nothing to send, so it must
- * not lower the measured throughput.
+ * The idle time after which a new period of the throughput measurement starts. Such a pause mostly means that there was
+ * nothing to send, so it must not lower the measured throughput.
  */
 const PAUSE_MS = 200
 /** The throughput that is assumed before the first measurement, in bytes per ms (2 Mbit/s). */
 const FIRST_SPEED = 250
-/** The queueing delay that the window allows. With a shorter queue, links run empty while hosts are busy. */
+/** The queueing delay that the congestion window allows. With a shorter queue, links run empty while hosts are busy. */
 const QUEUE_MS = 80
 /**
  * The longest queueing delay on the return path that counts. Routers rarely buffer more, so a longer delay comes from a

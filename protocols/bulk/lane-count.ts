@@ -12,35 +12,35 @@ import { BULK_LANES_MAX } from '../limits.ts'
 /** A lane (one socket of a bulk channel) that gets faster by this factor between measurements has not reached its limit. */
 const RISING = 1.25
 /**
- * A lane that carries this many bytes in a round trip has no relevant loss, because TCP sends that much only if less
- * than 0.05 % of packets are lost.
+ * A lane (one socket of a bulk channel) that carries this many bytes in a round trip has no relevant loss, because TCP
+ * sends that much only if less than 0.05 % of packets are lost.
  */
 const NO_LOSS_BYTES = 96 * 1024
 /**
- * The number of measurements that must show a single lane at its limit before more lanes are tried. Each measurement
- * covers only a few frames, and may be off by as much.
+ * The number of measurements that must show a channel's single socket (lane) at its limit before more parallel sockets
+ * are tried. Each measurement covers only a few frames, and may be off by as much.
  */
 const LIMITED_MIN = 2
 /**
- * How long a single lane must be slow before more lanes are tried. BBR pauses for 200 ms every 10 s, and compared with
- * that pause any number of lanes is a gain.
+ * How long a channel's single socket (lane) must be slow before more parallel sockets are tried. BBR pauses for 200 ms
+ * every 10 s, and compared with that pause any number of sockets is a gain.
  */
 const SLOW_MS_MIN = 600
 /**
- * A channel goes from one lane to FIRST_LANES. Each further step multiplies the lanes by GROWTH_FIRST, or by the
- * smaller GROWTH once a queue was seen.
+ * A channel goes from one lane (socket) to FIRST_LANES. Each further step multiplies the lanes by GROWTH_FIRST, or by
+ * the smaller GROWTH once a queue was seen on the link.
  */
 const FIRST_LANES = 16
 const GROWTH_FIRST = 3
 const GROWTH = 1.25
 /**
- * The speedup that the first step to several lanes must give. Otherwise the channel returns to one lane, and tries
- * again after a pause that doubles each time.
+ * The speedup that a channel must gain when it first goes from one lane (socket) to several. Otherwise the channel
+ * returns to one lane, and tries again after a pause that doubles each time.
  */
 const GAIN = 1.5
 /**
- * The number of measurements without a speedup that are tolerated. New lanes start slowly, so the first measurement may
- * come too early.
+ * The number of measurements without a speedup that are tolerated after lanes (parallel sockets) were added to a
+ * channel. New lanes start slowly, so the first measurement may come too early.
  */
 const DOUBTS_MAX = 1
 const PAUSE_MIN = 8
@@ -58,16 +58,19 @@ export type LaneCount = {
   speed: number
   rttMs: number
   /**
-   * The speed of a single lane, kept while several lanes are on trial. `doubts` counts the measurements of the trial
-   * that showed no speedup.
+   * The channel's speed with a single lane (socket), kept while several lanes are on trial. `doubts` counts the
+   * measurements of the trial that showed no speedup.
    */
   singleSpeed: number | undefined
   doubts: number
-  /** The number of consecutive measurements at which one lane seemed to have reached its limit. */
+  /** The number of consecutive measurements at which a single lane (socket) seemed to have reached its speed limit. */
   limited: number
   /** The time for which the channel has been slow enough to suggest packet loss. */
   slowMs: number
-  /** The number of measurements until several lanes are tried again. `pause` is the length of the next such wait. */
+  /**
+   * The number of speed measurements until the channel tries several lanes (parallel sockets) again. `pause` is the
+   * length of the next such wait.
+   */
   pauseLeft: number
   pause: number
 }
@@ -96,7 +99,7 @@ type Measurement = {
   readonly minRttMs: number
 }
 
-/** Takes a measurement over a few round trips, and changes `lanes`. */
+/** Updates `lanes`, the channel's number of parallel sockets, from a measurement that covers a few round trips. */
 export function updateLaneCount(state: LaneCount, measured: Measurement): void {
   const { speed, tookMs, isCapped, rttMs, minRttMs } = measured
   const last = { ...state }

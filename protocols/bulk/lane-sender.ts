@@ -22,13 +22,16 @@ import { after, ahead, isBefore, packPiece, PIECE_BYTES } from './pieces.ts'
 
 /** A frame longer than this fraction of the window is split, as it is acknowledged only when all of it has arrived. */
 const WHOLE_PART = 1 / 2
-/** The most pieces in flight on each of several lanes. This is twice TCP's window at 1 % loss, whatever the round trip. */
+/**
+ * The most pieces of frames in flight on each lane, when a channel has several lanes (parallel sockets). This is twice
+ * TCP's window at 1 % loss, whatever the round trip.
+ */
 export const LANE_PIECES = 2
 
 type Flight = {
   readonly number: number
   readonly bytes: number
-  /** The piece as it was sent; undefined for a whole frame, which cannot be sent again. */
+  /** The piece of a frame as it was sent. It is undefined for a frame that was sent whole, which cannot be sent again. */
   readonly packed: Uint8Array | undefined
   isAcknowledged: boolean
   isRepeated: boolean
@@ -37,18 +40,21 @@ type Flight = {
 export type Lane = {
   /** Whether the lane's socket accepts no more data at the moment. */
   isFull: boolean
-  /** The pieces that are not yet acknowledged on this lane, in the order in which they were sent. */
+  /**
+   * The pieces of frames that are not yet acknowledged on this lane (one of the channel's sockets), in the order in
+   * which they were sent.
+   */
   readonly flights: Flight[]
 }
 
 type LaneOptions = {
-  /** The number of lanes to use, counted from the first lane. */
+  /** The number of lanes (parallel sockets of the channel) to use, counted from the first lane. */
   readonly lanes: number
   /** The longest frame that is sent without splitting it. */
   readonly wholeBytesMax: number
   /**
-   * The link whose congestion window limits a single lane. Without it the lane has as much in flight as its socket
-   * accepts.
+   * The link whose congestion window limits a channel that has a single lane (socket). Without it the lane has as much
+   * in flight as its socket accepts.
    */
   readonly link?: Link | undefined
   readonly nowMs: number
@@ -58,10 +64,16 @@ export class LaneSender<L extends Lane> {
   readonly #lanes: readonly L[]
   /** The frames that wait to be sent. The first entry may be the remainder of a partly sent frame. */
   readonly #waiting: { head: Uint8Array; body: Uint8Array; readonly isEnd: boolean }[] = []
-  /** The pieces that were in flight on a lane that closed, and have to be sent again. */
+  /**
+   * The pieces of frames that were in flight on a lane (one of the parallel sockets) that closed, and have to be sent
+   * again.
+   */
   readonly #lost: Flight[] = []
   readonly #window = newCongestionWindow()
-  /** The number of the next piece. `#newest` is the highest number that was acknowledged. */
+  /**
+   * The sequence number of the next piece (a part of a frame) to send. `#newest` is the highest number that was
+   * acknowledged.
+   */
   #number: number
   #newest: number
   waitingBytes = 0
@@ -116,8 +128,8 @@ export class LaneSender<L extends Lane> {
     if (lane.flights.length === 0) startSending(this.#window, nowMs)
     const { head, body, isEnd } = first
     const bytes = head.length + body.length
-    // A frame is sent whole only while the other lanes are empty, because the receiver buffers nothing larger than a
-    // piece out of order.
+    // A frame is sent whole, and not split into pieces, only while the channel's other sockets (lanes) have nothing in
+    // flight, because the receiver buffers nothing larger than a piece out of order.
     const isWhole =
       bytes > PIECE_BYTES &&
       bytes <= Math.min(wholeBytesMax, flightBytesMax * WHOLE_PART) &&
@@ -144,8 +156,8 @@ export class LaneSender<L extends Lane> {
   }
 
   /**
-   * Handles an acknowledgement, and returns false unless it is for the oldest piece in flight on the lane. `atMs` is
-   * its send time by the other end's clock.
+   * Handles an acknowledgement, and returns false unless it is for the oldest piece of a frame in flight on the lane
+   * (one of the channel's parallel sockets). `atMs` is the acknowledgement's send time by the other end's clock.
    */
   acknowledge(lane: L, number: number, atMs: number, nowMs: number): boolean {
     const flight = lane.flights.shift()
@@ -160,8 +172,8 @@ export class LaneSender<L extends Lane> {
   }
 
   /**
-   * Queues again the pieces that were in flight on a lane that closed and was removed. Returns false if a whole frame
-   * was among them, because that cannot be sent again.
+   * Queues again the pieces of frames that were in flight on a lane (one of the channel's sockets) that closed and was
+   * removed. Returns false if a whole frame was among them, because that cannot be sent again.
    */
   recover(lane: L): boolean {
     const lost = lane.flights.filter(({ isAcknowledged }) => !isAcknowledged)
@@ -182,7 +194,10 @@ export class LaneSender<L extends Lane> {
     return packed
   }
 
-  /** Returns the oldest unacknowledged piece, for which the receiver may be waiting. */
+  /**
+   * Returns the oldest unacknowledged piece of a frame on any of the channel's sockets. The receiver may be waiting for
+   * it.
+   */
   #oldest(): Flight | undefined {
     let oldest: Flight | undefined
     for (const { flights } of this.#lanes)
@@ -192,7 +207,10 @@ export class LaneSender<L extends Lane> {
     return oldest
   }
 
-  /** Whether a piece is late: the acknowledgements have passed it by more pieces than all lanes can have in flight. */
+  /**
+   * Whether a piece of a frame is late: the acknowledgements have passed it by more pieces than all lanes (parallel
+   * sockets) can have in flight.
+   */
   #isOvertaken(flight: Flight | undefined, lanes: number): flight is Flight {
     if (flight === undefined || flight.isRepeated || isBefore(this.#newest, flight.number)) return false
     return ahead(this.#newest, flight.number) > LANE_PIECES * lanes
@@ -201,7 +219,10 @@ export class LaneSender<L extends Lane> {
 
 const EMPTY = new Uint8Array(0)
 
-/** Returns the lane with the fewest pieces in flight, if that lane may take another piece. */
+/**
+ * Returns the lane (one of the channel's parallel sockets) with the fewest pieces of frames in flight, if that lane may
+ * take another piece.
+ */
 function freest<L extends Lane>(lanes: readonly L[]): L | undefined {
   let best: L | undefined
   let least = lanes.length === 1 ? Infinity : LANE_PIECES

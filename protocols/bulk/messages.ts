@@ -26,8 +26,8 @@ const answer = record({
   /** Ports on which the answering peer listens, on the host that a direct connection reaches. */
   ports: list(integer(1, 65_535), PORTS_MAX),
   /**
-   * The name of the key in the handshake, where it is readable in transit. It is valid for one handshake, within
-   * BULK_TICKET_MS.
+   * The name of the pre-shared key in the TLS handshake, where it is readable in transit. It is valid for one
+   * handshake, within BULK_TICKET_MS.
    */
   identity: matching(IDENTITY, '32 hex digits'),
   /** The external pre-shared key of the socket's TLS handshake (RFC 8446, 2.2). */

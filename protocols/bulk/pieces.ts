@@ -24,7 +24,7 @@ export type Kind = (typeof KINDS)[number]
 const HEADER_BYTES = 5
 /** The size of an acknowledgement's timestamp in µs, which is enough for nine years. */
 const TIME_BYTES = 6
-/** With its headers a piece fills one TLS record. */
+/** The size of the pieces into which a channel's frames are split. With its headers a piece fills one TLS record. */
 export const PIECE_BYTES = 16 * 1024 - 4 - HEADER_BYTES
 
 export type Piece = { readonly kind: Kind; readonly number: number; readonly bytes: Uint8Array }
@@ -66,7 +66,7 @@ export const ahead = (number: number, of: number): number => (number - of) >>> 0
 
 export const isBefore = (number: number, other: number): boolean => ahead(number, other) >= 2 ** 31
 
-/** Puts pieces in order, and makes frames of them. */
+/** Puts the numbered pieces that arrive over a channel's parallel sockets in order, and joins them into frames. */
 export class Reassembly {
   readonly #on: { frame(frame: Uint8Array): void; end(): void }
   /** The pieces that arrived out of order, by number. */

@@ -4,7 +4,7 @@ import { claimAt, type Members } from '../membership/members.ts'
 import { hashOf, weightOf } from '../rendezvous.ts'
 import { BUCKETS } from './messages.ts'
 
-/** One versioned item of a checksum. `key` is the hash of a peer's or a site's id. */
+/** One versioned item that goes into an anti-entropy checksum. `key` is the hash of a peer's or a site's id. */
 type Entry<T> = { readonly key: number; readonly version: number; readonly value: T }
 
 /**

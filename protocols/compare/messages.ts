@@ -1,6 +1,7 @@
 /**
- * Anti-entropy for a quiet mesh, which repeats no rumour and no digest. A peer whose knowledge has changed sends checksums of it to a
- * neighbour. The answer lists what the neighbour has in each bucket that differs, and the neighbour then asks in turn.
+ * Anti-entropy for a quiet mesh, which repeats no membership rumour and no site's summary (digest). A peer whose
+ * knowledge has changed sends checksums of it to a neighbour. The answer lists what the neighbour has in each bucket
+ * that differs, and the neighbour then asks in turn.
  */
 import { codec } from '../codec.ts'
 import { siteId } from '../ids.ts'
@@ -10,7 +11,7 @@ import { boolean, bytes, dictionary, integer, list, record } from '../shape.ts'
 
 export const PROTOCOL = '/godwit/compare/1'
 
-/** The number of checksum buckets. One difference among 400 sites then costs an answer of 25 entries. */
+/** The number of checksum buckets for anti-entropy. One difference among 400 sites then costs an answer of 25 entries. */
 export const BUCKETS = 16
 
 const checksum = integer(0, 2 ** 32 - 1)

@@ -44,31 +44,40 @@ export type Follower = {
   wanted: boolean
   candidates: readonly Candidate[]
   readonly resting: Resting
-  /** The peer that last delivered something; empty if there is none. */
+  /** The peer that last delivered log entries or snapshot data; empty if there is none. */
   source: PeerId
   asked:
     | { readonly serial: number; readonly to: PeerId; readonly ask: Ask; readonly atMs: number }
     | undefined
-  /** The position at the end of a delivery that the host has not confirmed yet. */
+  /**
+   * The log position at the end of the entries or snapshot that were delivered to the follower's host, until the host
+   * confirms that it has them.
+   */
   delivering: Position | undefined
   incoming: Incoming | undefined
   /** The source's last report of how current its own log is, and when it came. */
   news: { readonly standing: Standing; readonly atMs: number } | undefined
   /** When the host's state was last known to be current. */
   freshMs: number
-  /** The newest position that any peer reported. It is forgotten after a while, because it may be false. */
+  /**
+   * The newest position in the group's log that any peer reported. It is forgotten after a while, because it may be
+   * false.
+   */
   heard: { readonly position: Position; readonly untilMs: number } | undefined
-  /** The time since which the source has been behind the position in `heard`. */
+  /**
+   * The time since which the peer that supplies the log has been behind `heard`, the newest log position that any peer
+   * has reported.
+   */
   behindMs: number
   lookMs: number
   serial: number
 }
 
 export type Event =
-  /** Turns following on or off. */
+  /** Turns the fetching of the group's committed log from other peers on or off. */
   | { readonly kind: 'wanted'; readonly wanted: boolean }
   | { readonly kind: 'candidates'; readonly candidates: readonly Candidate[] }
-  /** The host has the log up to this position, from a delivery or from a leader. */
+  /** This peer has the log up to this position, either from data that this follower delivered or from a Raft leader. */
   | { readonly kind: 'position'; readonly position: Position }
   /** The delivered data cannot be read, which is the source's fault. */
   | { readonly kind: 'refused'; readonly why: string }
@@ -138,7 +147,7 @@ export function dueMs(f: Follower): number {
 /** Returns how long ago the host's state was last known to be current, or Infinity if it never was. */
 export const ageMs = (f: Follower, nowMs: number): number => Math.max(0, nowMs - f.freshMs)
 
-/** Returns the peers that the host's data came through. */
+/** Returns the peers through which this follower has received the group's log. */
 export const pathOf = ({ source, news }: Follower): PeerId[] =>
   source === '' ? [] : [source, ...(news?.standing.path ?? [])]
 
@@ -208,7 +217,10 @@ function handlePosition(f: Follower, position: Position): void {
   freshen(f)
 }
 
-/** Advances `freshMs`. A host that has caught up with its source is as current as the source was. */
+/**
+ * Advances `freshMs`, the time at which this host's state was last known to be current. A host that has caught up with
+ * the peer from which it gets the log is as current as that peer was.
+ */
 function freshen(f: Follower): void {
   if (f.news === undefined || compare(f.position, f.news.standing) < 0) return
   f.freshMs = Math.max(f.freshMs, f.news.atMs - f.news.standing.ageMs)
@@ -219,7 +231,8 @@ function handleAnswer(f: Follower, asked: Asked, answer: Answer, nowMs: number, 
   noteReported(f, answer, nowMs)
   if (ask.quiet === true) f.freshMs = Math.min(f.freshMs, nowMs - answer.ageMs)
   if (answer.kind === 'nothing' || answer.path.includes(f.self)) return giveUp(f, to, nowMs)
-  // The answer is dropped if a leader has advanced the position meanwhile. The next request names the new position.
+  // The answer is dropped if a leader has advanced this peer's log position meanwhile. The next request names the new
+  // position.
   if (!f.wanted || compare(ask, f.position) !== 0) return
   const wrong = answer.kind === 'entries' ? wrongEntries(ask, answer) : takePart(f, answer)
   if (wrong !== undefined) return blame(f, to, wrong, nowMs, out)
@@ -302,8 +315,8 @@ function noteReported(f: Follower, { generation, index }: Position, nowMs: numbe
 }
 
 /**
- * Leaves a source that stays behind the position of another peer. The source first gets FOLLOW_BEHIND_MS, because it
- * may be about to catch up.
+ * Stops fetching the log from a source peer that stays behind another peer's log position. The source first gets
+ * FOLLOW_BEHIND_MS, because it may be about to catch up.
  */
 function leaveWhenBehind(f: Follower, nowMs: number): void {
   const { heard, news, source } = f
@@ -351,7 +364,10 @@ function askNext(f: Follower, nowMs: number, out: Effect[]): void {
   out.push({ kind: 'ask', to, serial: f.serial, ask, timeoutMs: holdMs + REQUEST_MS })
 }
 
-/** Returns the peer to ask next. That is usually the current source, but a better candidate is tried periodically. */
+/**
+ * Returns the peer to ask next for log entries. That is usually the current source, but a better candidate is tried
+ * periodically.
+ */
 function next(f: Follower, nowMs: number): PeerId | undefined {
   const source = f.candidates.find(({ peer }) => peer === f.source)
   if (source === undefined)

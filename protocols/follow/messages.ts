@@ -68,7 +68,10 @@ const standing = {
   leader,
   /** How long ago the answering peer's data was known to be current, according to a member that heard the leader. */
   ageMs: counter,
-  /** The peers that the data came through, the nearest first; empty for a member. */
+  /**
+   * The peers through which the answering peer has received the log, the nearest first. The list is empty for a member
+   * of the Raft group.
+   */
   path: list(peerId, FOLLOW_HOPS_MAX),
 }
 const standingShape = record(standing)

@@ -26,7 +26,7 @@ export type Candidate = {
 /** The backoff of each peer that failed to deliver the log. */
 export type Resting = Map<PeerId, { readonly untilMs: number; readonly rests: number }>
 
-/** Sorts the candidates, the best first. */
+/** Sorts the peers from which this follower could get the log, the best first. */
 export function ranked(self: PeerId, candidates: readonly Candidate[]): Candidate[] {
   return candidates
     .filter(({ peer }) => peer !== self)

@@ -81,8 +81,8 @@ export function step(source: Source, event: Event, view: View, nowMs: number): E
   // The longest waiting request is answered first. When the limit of bytes in flight is reached, only answers without
   // data are sent.
   for (const [token, waiting] of source.waiting) {
-    // A follower whose request has `quiet` takes silence to mean that it is current. If it may not be, its request gets
-    // the normal timeout.
+    // A follower whose request has `quiet` takes silence to mean that its log is up to date. If its log may be behind,
+    // the request gets the normal timeout.
     if (waiting.ask.quiet === true && !isCurrent(waiting.ask, view))
       waiting.untilMs = waiting.atMs + waiting.ask.waitMs
     const answer = answerTo(source, waiting, view, nowMs)
@@ -114,7 +114,8 @@ function take(
     out.push({ kind: 'answer', token: refused, answer: nothing(view, 'busy') })
   }
   source.flight.delete(from)
-  // A follower asks again only after it has given up its earlier request.
+  // Earlier waiting requests of this follower are refused, because a follower asks again only after it has given up its
+  // earlier request.
   for (const [earlier, waiting] of source.waiting) {
     if (waiting.from !== from) continue
     source.waiting.delete(earlier)

@@ -14,7 +14,7 @@ const HELLO_BYTES_MAX = 8 * 1024
 /** The most addresses of one peer. A host with more addresses publishes the first ones. */
 export const ADDRESSES_MAX = 8
 export const SECRET_BYTES = 32
-/** The most consecutive joins with lost answers that a hello lists. They take 1 KB. */
+/** The most consecutive join attempts with lost answers that a joining peer lists in its hello message. They take 1 KB. */
 export const UNANSWERED_MAX = 32
 
 /** A multiaddr. The libp2p adapter checks whether it can be dialled. */

@@ -18,7 +18,7 @@ const ask = record({
    * journal that was copied.
    */
   head: optional(head),
-  /** Entries with their proofs (storage/hypercore/pages.ts). */
+  /** Journal entries with their Merkle proofs (storage/hypercore/pages.ts). */
   page: optional(bytes(JOURNAL_PAGE_BYTES_MAX)),
 })
 const position = record({

@@ -90,7 +90,7 @@ export class BulkSockets {
   /** Handshakes in progress: the TCP socket of each, by remote address and port. */
   readonly #handshakes = new Map<string, Socket>()
   readonly #sockets = new Map<PeerId, Set<TLSSocket>>()
-  /** Channels that may get more lanes, by the identity of their first key. */
+  /** The channels that may get more lanes (parallel sockets), by the identity of their first TLS pre-shared key. */
   readonly #wideChannels = new Map<
     string,
     { peer: PeerId; host: string; channel: LanesChannel; sockets: number }
@@ -160,7 +160,7 @@ export class BulkSockets {
     return { ports, identity: ticket.identity, key: ticket.key }
   }
 
-  /** Creates a channel that asks its peer to open more lanes when they would make it faster. */
+  /** Creates a channel that asks its peer to open more lanes (parallel sockets) when they would make it faster. */
   #lanesChannel(peer: PeerId, socket: TLSSocket, identity: string): Channel {
     const options = this.#options as Options
     const invite = (): void => {
@@ -216,7 +216,7 @@ export class BulkSockets {
     return channel
   }
 
-  /** Opens one more lane of a channel, as its peer has asked for. */
+  /** Opens one more lane (parallel socket) of a channel, as the peer at its other end has requested. */
   async openLane(from: PeerId, { channel: identity, ticket }: BulkInvitation): Promise<void> {
     const wide = this.#wideChannels.get(identity)
     // The channel may have closed meanwhile.
@@ -229,8 +229,8 @@ export class BulkSockets {
   }
 
   /**
-   * Dials the ports of a ticket, and returns undefined if none can be reached. A key is valid for one handshake, so
-   * only one port accepts it even if two answer.
+   * Dials the ports that a peer has offered for a bulk socket, and returns undefined if none can be reached. The
+   * pre-shared key is valid for one handshake, so only one port accepts it even if two answer.
    */
   async #dial(
     peer: PeerId,
@@ -267,7 +267,10 @@ export class BulkSockets {
     return dialled
   }
 
-  /** Closes all sockets with a peer, and makes its tickets invalid. */
+  /**
+   * Closes all bulk sockets with a peer, and invalidates its tickets, the single-use keys with which it could open
+   * more.
+   */
   drop(peer: PeerId): void {
     this.#tickets.forget(peer)
     for (const socket of this.#sockets.get(peer) ?? []) socket.destroy()
@@ -354,7 +357,7 @@ export class BulkSockets {
     return channelOnSocket(socket, { peer, pace, blame }, inlet, aheadBytesMax)
   }
 
-  /** Wraps a socket as a lane, which buffers only one frame at a time. */
+  /** Wraps a socket as a lane, one of a bulk channel's parallel sockets. A lane buffers only one frame at a time. */
   #lane(peer: PeerId, socket: TLSSocket, inlet?: Inlet): Channel {
     return this.#channel(peer, socket, inlet, 1)
   }

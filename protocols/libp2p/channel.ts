@@ -148,7 +148,7 @@ export class StreamChannel implements Channel {
     this.#waitingBytes += bytes.length
   }
 
-  /** Writes what the caps allow, and no more than the muxer's window may soon take. */
+  /** Writes as many waiting bytes as the bandwidth limits allow, and no more than the muxer's window may soon take. */
   #pump(): void {
     while (!this.#paced && !this.#blocked) {
       const [next] = this.#waiting

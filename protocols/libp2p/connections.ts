@@ -325,7 +325,8 @@ export class Connections {
   /** Dials a peer directly. A dial in progress is awaited first, because two dials would leave a spare connection. */
   async #dialDirect(peer: PeerId, addresses: Multiaddr[], timeoutMs: number): Promise<Connection> {
     const dial = this.#dialOf(peer)
-    // The other dial may use other addresses, so only its success counts for both.
+    // The dial that is already in progress may use other addresses, so its connection is reused if it succeeds, but its
+    // failure is ignored.
     const joined = await dial.direct?.catch(() => undefined)
     if (joined?.status === 'open') return joined
     dial.direct = this.#dialler.dial(addresses, { signal: this.#within(timeoutMs) })

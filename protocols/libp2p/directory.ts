@@ -10,7 +10,10 @@ import { ok, type Done } from '../outcome.ts'
 import type { Gate } from './gate.ts'
 import { override } from './overrides.ts'
 
-/** How often keys are provided again: peers keep the records in memory, and lose them when they restart. */
+/**
+ * How often this peer announces its keys to the DHT again: peers keep the provider records in memory, and lose them
+ * when they restart.
+ */
 const REPROVIDE_MS = 10 * 60_000
 /**
  * How often keys are provided again in a quiet mesh, which keeps few connections open, so that providing dials twenty
@@ -19,7 +22,10 @@ const REPROVIDE_MS = 10 * 60_000
 const REPROVIDE_QUIET_MS = 7 * 86_400_000
 /** A provider record is dropped when it was not renewed three times in a row. */
 const VALID_MS = 3 * REPROVIDE_QUIET_MS
-/** Keys are provided again soon after a peer connected, as it may be the one that others ask. */
+/**
+ * This peer's keys are provided to the DHT again soon after another peer has connected, because that peer may be the
+ * one that others ask for them.
+ */
 const PROVIDE_AFTER_CONNECT_MS = 2_000
 const PROVIDE_MS_MAX = 20_000
 /**
@@ -44,7 +50,8 @@ const makeKad = kadDHT({
   disjointPaths: 1,
   // One lookup has this many queries in flight, so that no query has to wait until a distant peer has answered.
   alpha: 40,
-  // This peer's records are renewed below (REPROVIDE_MS); this only drops records of others that expired.
+  // This peer's provider records are renewed below (REPROVIDE_MS), so `reprovide` only drops the expired records of
+  // other peers.
   reprovide: { validity: VALID_MS, interval: REPROVIDE_MS, threshold: 0 },
 })
 
@@ -107,7 +114,7 @@ export class KadDirectory implements Directory {
   readonly #self: PeerId
   readonly #gate: Gate
   readonly #provided = new Set<string>()
-  /** Keys that are to be provided, the oldest first. */
+  /** The keys for which this peer has yet to publish provider records in the DHT, the oldest first. */
   readonly #due = new Set<string>()
   #providing = 0
   #providedMs = performance.now()
@@ -219,7 +226,7 @@ export class KadDirectory implements Directory {
       const events = this.#kad.provide(keyOf(key), { signal })
       for await (const _ of events) if (signal.aborted) break
     } catch {
-      // The failure is ignored, because the timer provides the key again.
+      // A failure to provide the key in the DHT is ignored, because a timer provides it again.
     }
   }
 }

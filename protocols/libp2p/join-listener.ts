@@ -260,7 +260,8 @@ function describeDial(address: string, error: unknown): string {
 }
 
 async function dialJoinListener(dialler: Dialler, token: Token, signal: AbortSignal): Promise<Stream> {
-  // The issuer must answer, whatever peer id the address names.
+  // Any peer id in an address is replaced with that of the token's issuer, because the issuer must be the peer that
+  // answers.
   const addresses = token.addresses.map((address) =>
     multiaddr(`${address.replace(/\/p2p\/.*$/, '')}/p2p/${token.issuer}`),
   )

@@ -11,8 +11,8 @@ export class KeptPeers {
   readonly #self: PeerId
   readonly #gate: Gate
   /**
-   * Caches the choice until the mesh's peers change. The choice is needed twice a second, and takes milliseconds with
-   * thousands of peers.
+   * Caches the choice of peers to stay connected with, until the mesh's peers change. The choice is needed twice a
+   * second, and takes milliseconds with thousands of peers.
    */
   #chosen: { readonly among: Gate['allowed']; readonly peers: readonly PeerId[] } | undefined
 

@@ -20,7 +20,7 @@ import type { RoundTrip } from './round-trips.ts'
 import type { Flow } from './shaper.ts'
 import { AHEAD_BYTES_MAX, CLOSE_MS } from './socket-channel.ts'
 
-/** A frame that a lane carries in this time is not split. */
+/** A frame that a lane (one socket of the channel) carries in this time is not split. */
 const WHOLE_MS = 100
 /**
  * A channel that reaches this fraction of the rate that bulk-pacer.ts allows counts as limited by pacing, and not by
@@ -36,16 +36,22 @@ const OPEN_TRIPS_MAX = 10
 
 type Lane = SenderLane & {
   readonly channel: Channel
-  /** The number of acknowledgements that the lane's socket has not accepted yet. */
+  /**
+   * The number of acknowledgements that this lane, one of the channel's parallel sockets, has not accepted for sending
+   * yet.
+   */
   pendingAcks: number
 }
 
 type Options = {
   readonly peer: PeerId
   readonly blame: (why: string) => void
-  /** The hooks for adding lanes. Only the end that decides the number of lanes has them. */
+  /**
+   * The hooks for adding lanes (parallel sockets) to the channel. Only the end that decides the number of lanes has
+   * them.
+   */
   readonly widen?: {
-    /** Measures a round trip outside the channel. Resolves to undefined if more lanes would not help. */
+    /** Measures a round trip outside the channel. Resolves to undefined if more parallel sockets (lanes) would not help. */
     roundTrip(): Promise<RoundTrip | undefined>
     /** Returns the link for the congestion window, or undefined if the data in flight needs no limit. */
     link(): Link | undefined
@@ -78,18 +84,21 @@ export class LanesChannel implements Channel {
   #timer: NodeJS.Timeout | undefined
   readonly #laneCount = newLaneCount()
   /**
-   * The longest frame that is sent whole on a single lane. Longer frames are split, because a second lane may open and
-   * would have to wait for them. The dialling end has no limit, because no lane opens for its data, such as a guest's
-   * memory.
+   * The longest frame that is sent whole while the channel has a single lane (socket). Longer frames are split, because
+   * a second lane may open and would have to wait for them. The dialling end has no limit, because no lane opens for
+   * its data, such as a guest's memory.
    */
   #wholeBytesMax: number
   #measuring = false
   #isUnpaced = false
   #mayBePaced = true
-  /** How often the lanes were filled during the current measurement, and how often frames were left waiting. */
+  /**
+   * How often the channel's parallel sockets (lanes) were filled during the current measurement, and how often frames
+   * were left waiting.
+   */
   #fills = 0
   #fillsLeftWaiting = 0
-  /** The bytes that were sent and received on lanes that have closed. */
+  /** The bytes that were sent and received on lanes (the channel's parallel sockets) that have closed. */
   #closedSentBytes = 0
   #closedReceivedBytes = 0
 
@@ -140,7 +149,7 @@ export class LanesChannel implements Channel {
 
   close(): void {
     if (this.#closed) return
-    // The other end closes the lanes when it has read everything.
+    // The channel's sockets stay open for now, because the other end closes them when it has read everything.
     this.#sender.end()
     this.#timer = setTimeout(() => this.#hangUp(), CLOSE_MS).unref()
     this.#end()
@@ -178,8 +187,8 @@ export class LanesChannel implements Channel {
   }
 
   /**
-   * Turns pacing (bulk-pacer.ts) off or on. A channel with several lanes is not paced, because pacing would hide their
-   * speedup.
+   * Turns pacing (bulk-pacer.ts) off or on. A channel with several lanes (parallel sockets) is not paced, because
+   * pacing would hide their speedup.
    */
   #setUnpaced(isUnpaced: boolean): void {
     const { widen } = this.#options
@@ -238,7 +247,7 @@ export class LanesChannel implements Channel {
     return ++lane.pendingAcks <= 2 * BULK_AHEAD_PIECES && this.#reassembly.add(piece)
   }
 
-  /** Sends as many pieces as the lanes may have in flight. */
+  /** Sends as many pieces of frames as the channel's parallel sockets (lanes) may have in flight. */
   #fill(): void {
     const lanes = this.#options.widen === undefined ? this.#lanes.length : this.#laneCount.lanes
     const terms = {
@@ -257,7 +266,7 @@ export class LanesChannel implements Channel {
     this.#drainHandlers.forEach((handler) => handler())
   }
 
-  /** Measures the speed, and adapts the number of lanes, as long as something is sent. */
+  /** Measures the channel's speed, and adapts its number of lanes (parallel sockets), as long as something is sent. */
   async #measure(): Promise<void> {
     const { widen } = this.#options
     if (this.#measuring || this.#closed || widen === undefined) return
@@ -279,7 +288,7 @@ export class LanesChannel implements Channel {
       const { lanes } = this.#laneCount
       this.#setUnpaced(lanes > 1 || !this.#mayBePaced)
       for (let each = this.#lanes.length; each < lanes; each++) widen.invite()
-      // The next measurement begins once the new lanes are open.
+      // The next measurement of the channel's speed begins once its new lanes (parallel sockets) are open.
       for (let trips = 0; trips < OPEN_TRIPS_MAX && this.#lanes.length < lanes; trips++) await rest(minRttMs)
     } while (this.#fills > 0 && !this.#closed)
     this.#measuring = false

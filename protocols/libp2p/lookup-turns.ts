@@ -35,7 +35,7 @@ export const firstTurn = (nowMs: number, keptPeers: number, chance: number): Loo
 export class LookupTurns {
   #lastMs = -Infinity
 
-  /** @returns Whether the peer is looked up now. */
+  /** @returns Whether the peer's addresses should be looked up in the DHT now. */
   take(turn: LookupTurn, nowMs: number): boolean {
     if (nowMs < turn.dueMs || nowMs < this.#lastMs + GAP_MS) return false
     this.#lastMs = nowMs

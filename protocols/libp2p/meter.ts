@@ -77,7 +77,10 @@ type Account = {
   readonly address: string
   readonly ends: string
   frames: number
-  /** The overhead that Linux has counted, minus the estimated overhead. */
+  /**
+   * The socket's overhead (headers, acknowledgements and retransmissions) that Linux has counted, minus the estimated
+   * overhead.
+   */
   correctionBytes: number
   settledBytes: number
   /** The weight of each source of traffic since the socket's bytes were last attributed. */
@@ -217,7 +220,7 @@ export class SocketMeter implements Meter {
     }
     waiting.clear()
     if (totalOf(weights) > 0) account.shares = weights
-    // Counts never decrease, so an overestimate is subtracted from later bytes.
+    // The traffic counts never decrease, so an overestimate is subtracted from the socket's later bytes.
     const due =
       payloadBytes(socket) + estimatedBytes(account) + account.correctionBytes - account.settledBytes
     if (due <= 0) return

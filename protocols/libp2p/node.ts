@@ -37,11 +37,17 @@ export type NetworkConfig = {
   readonly mdns?: boolean
   /** Whether peers behind NATs try to connect directly. Default true. */
   readonly holePunching?: boolean
-  /** Whether bulk is slowed down before it fills a queue. Default true. */
+  /**
+   * Whether bulk data (image chunks and guests' memory) is slowed down before it fills a queue on the link. The default
+   * is true.
+   */
   readonly pacesBulk?: boolean
   /** The peers that are admitted from the start, with their last known addresses. */
   readonly peers?: ReadonlyMap<PeerId, readonly string[]>
-  /** The shaper that applies the bandwidth caps to bulk data. Pass one if other traffic of this host shares the caps. */
+  /**
+   * The shaper that applies the bandwidth limits to bulk data (chunks and guests' memory). Pass one if other traffic of
+   * this host shares those limits.
+   */
   readonly shaper?: Shaper
   /** Gets a line for each failed dial, dropped peer and bad frame. */
   readonly log?: (line: string) => void

@@ -104,7 +104,8 @@ function packetsSince(
     const then = before.get(ends)
     // If the count has fallen, the earlier count belongs to another socket with the same ends.
     if (then === undefined || then.sent > sent) return { address, again, sent }
-    // `again` may be negative, because a duplicate is reported later than its retransmission is counted.
+    // The count of retransmitted packets in `again` may be negative, because a duplicate is reported later than its
+    // retransmission is counted.
     return { address, again: again - then.again, sent: sent - then.sent }
   })
 }

@@ -9,7 +9,7 @@ import type { Channel, Transport } from '../transport.ts'
 
 type Options = {
   readonly transport: Pick<Transport, 'self' | 'send' | 'serve'>
-  /** Opens a socket for pulses, or resolves to undefined if that is not possible. */
+  /** Opens a socket for pulses (the reports for rate control), or resolves to undefined if that is not possible. */
   readonly openSocket: (peer: PeerId) => Promise<Channel | undefined>
   readonly onPulse: (from: PeerId, frame: Uint8Array) => void
 }
@@ -17,7 +17,10 @@ type Socket = { channel?: Channel; isFull: boolean }
 
 export class Pulses {
   readonly #options: Options
-  /** The pulse socket to each peer. An entry without a channel is still being opened, or could not be opened. */
+  /**
+   * The socket to each peer for pulses, the reports for rate control. An entry without a channel is still being opened,
+   * or could not be opened.
+   */
   readonly #sockets = new Map<PeerId, Socket>()
 
   constructor(options: Options) {
@@ -34,12 +37,13 @@ export class Pulses {
       if (socket === undefined && this.#opens(peer)) void this.#open(peer)
       this.#options.transport.send(peer, PULSE, frame, { dial: false })
     } else if (!socket.isFull) socket.isFull = !socket.channel.send(frame)
-    // A pulse for a full socket is dropped. The kernel has not accepted the previous pulse yet, so this pulse would be
-    // sent too late.
+    // A pulse (a report for rate control) is dropped if its socket is full. The kernel has not accepted the previous
+    // pulse yet, so this pulse would be sent too late.
   }
 
   /**
-   * Closes the sockets that this peer opened, when no bulk is exchanged any more. The other end may not know that yet.
+   * Closes the rate-control sockets that this peer opened, when no bulk data (chunks or guest memory) is exchanged any
+   * more. The other end may not know that yet.
    */
   closeOwn(): void {
     for (const peer of this.#sockets.keys()) if (this.#opens(peer)) this.forget(peer)

@@ -18,7 +18,7 @@ import type { Connections } from './connections.ts'
 import { isRelayed, type Relays } from './relay.ts'
 import type { Gate } from './gate.ts'
 
-/** How often the peers to ask and the relays are updated. */
+/** How often this peer updates its relays, and the peers that it asks whether they can dial it. */
 const UPDATE_MS = 500
 /** How often this peer looks whether its own addresses have changed. libp2p lists the network devices for that, which is slow. */
 const ADDRESSES_MS = 5_000

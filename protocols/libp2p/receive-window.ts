@@ -26,28 +26,28 @@ type YamuxStream = Stream & {
 const WINDOW_UPDATE = 1
 
 /**
- * The largest window, in ms of data at the cap. It is enough for a round trip. A sender that uses all of it after a
- * pause adds 6 % to the 5 s over which a cap has to hold.
+ * The largest yamux receive window, in ms of data at the bandwidth limit. It is enough for a round trip. A sender that
+ * uses all of it after a pause adds 6 % to the 5 s over which a limit has to hold.
  */
 const WINDOW_MS = 300
 /**
- * The window that one update grants, in ms of data at the cap. Each update costs a frame each way, and timers are a
- * millisecond late.
+ * The receive window that one yamux window update grants, in ms of data at the bandwidth limit. Each update costs a
+ * frame each way, and timers are a millisecond late.
  */
 const PIECE_MS = 20
 const PIECE_BYTES_MIN = 4 * 1024
 
-/** The window of a stream with a cap. */
+/** The yamux receive window of a stream with a bandwidth cap. */
 type Granted = {
-  /** The bytes of window that were granted before the cap began, and are not used yet. */
+  /** The bytes of receive window that were granted to the sender before the bandwidth limit began, and are not used yet. */
   uncounted: number
   /** The window that the sender had left at the last update. */
   capacity: number
 }
 
 /**
- * Applies the caps to a stream's receive window. Returns a function that lifts the limit, for a stream whose data is
- * discarded from then on.
+ * Applies the bandwidth limits to a stream's receive window. Returns a function that lifts them, for a stream whose
+ * data is discarded from then on.
  */
 export function limitWindow(stream: Stream, pace: Pace): () => void {
   const yamux = stream as YamuxStream

@@ -53,7 +53,7 @@ type Slots = {
 
 export type RelayTransport = {
   readonly transport: (components: CircuitRelayTransportComponents) => Transport
-  /** Returns the reservation store, or undefined before libp2p is created. */
+  /** Returns libp2p's store of circuit relay reservations, or undefined before libp2p is created. */
   readonly slots: () => Slots | undefined
 }
 

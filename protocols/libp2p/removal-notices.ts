@@ -11,7 +11,7 @@ import { packFrame } from './frames.ts'
 import type { Gate } from './gate.ts'
 import { sendOn } from './message-stream.ts'
 
-/** How long the connection stays open for the other end to read the frame. */
+/** How long the connection stays open for a removed peer to read the notice of its removal. */
 const READ_MS = 500
 
 export class RemovalNotices {
@@ -25,7 +25,7 @@ export class RemovalNotices {
     this.#log = log
   }
 
-  /** Replaces the removed peers, and the frame for each. */
+  /** Replaces the list of removed peers, and the frame that tells each of them of its removal. */
   set(protocol: string, frames: ReadonlyMap<PeerId, Uint8Array>): void {
     this.#protocol = protocol
     this.#frames = frames
@@ -50,7 +50,8 @@ export class RemovalNotices {
     })
     sendOn(stream, packFrame(frame))
     await stream.close({ signal })
-    // A frame that is not read when the connection closes is lost.
+    // The removed peer gets time to read the notice, because a frame that is not read when the connection closes is
+    // lost.
     await sleep(READ_MS)
     await connection.close({ signal })
   }

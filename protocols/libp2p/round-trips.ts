@@ -24,7 +24,7 @@ const LOST_PINGS_MAX = 2
 const LOST = new Set<string>(['TIMEOUT', 'PEER_UNREACHABLE'])
 /** The weight of a new sample in the smoothed round-trip time, as in TCP. */
 const GAIN = 1 / 8
-/** The larger weight of a sample that follows a minute without samples. */
+/** The larger weight in the smoothed round-trip time of a sample that follows a minute without samples. */
 const RARE = { afterMs: 60_000, gain: 1 / 2 }
 
 /** Sends a request to a connected peer that it answers at once. */

@@ -1,9 +1,7 @@
 /**
- * Decides when bulk data may be sent and read, from the operator's caps, the limits of single channels
+ * Decides when bulk data may be sent and read, from the operator's bandwidth limits, the limits of single channels
  * (docs/internals/decisions/0015-rates.md), and the pacing of bulk-pacer.ts. Channels that have to wait take turns,
- * with one timer for all.
- *
- * Raft messages, telemetry and requests do not pass here: they are sent at once.
+ * with one timer for all. Raft messages, telemetry and requests do not pass here: they are sent at once.
  */
 import type { PeerId } from '../ids.ts'
 import { type Bucket, quantum, readyMs, slowest, take } from '../rate/bucket.ts'
@@ -44,7 +42,7 @@ export class Shaper {
   readonly #waiting = new Map<() => void, readonly Bucket[]>()
   #timer: NodeJS.Timeout | undefined
   #closed = false
-  /** A counter that rises when the buckets of any peer change. */
+  /** A counter that rises when the token buckets that limit any peer's bulk data change. */
   version = 0
 
   /**
@@ -101,7 +99,7 @@ export class Shaper {
   shape(caps: readonly Cap[]): void {
     this.#caps = replaceCaps(this.#caps, caps, performance.now())
     this.version++
-    // All waiting channels are woken, because they may be waiting for a cap that is gone.
+    // All waiting channels are woken, because they may be waiting for a bandwidth cap that is gone.
     for (const run of this.#waiting.keys()) this.#waiting.set(run, [])
     this.#arm()
   }
@@ -174,12 +172,12 @@ export class Pace {
   readonly #flow: Flow
   readonly #ownWriting: Bucket[] = []
   readonly #ownReading: Bucket[] = []
-  /** The shaper's `version` from which `#up` and `#down` were made. */
+  /** The traffic shaper's `version` from which the lists of token buckets in `#up` and `#down` were made. */
   #version = -1
   #up: readonly Bucket[] = []
   #down: readonly Bucket[] = []
   readonly #waits = new Set<() => void>()
-  /** Whether the next write has had to wait for its buckets. */
+  /** Whether the channel's next write has had to wait for the token buckets that limit its rate. */
   #hasWaited = false
   #closed = false
 

@@ -29,7 +29,7 @@ const EMPTY = new Uint8Array(0)
 
 /**
  * Receives the bytes of a socket that this peer dialled. Such a socket reads into one buffer, instead of a new one for
- * each record. What arrives before there is a sink is copied: at most one read.
+ * each TLS record. What arrives before there is a handler (the sink) is copied: at most one read.
  */
 export class Inlet {
   #sink: ((bytes: Uint8Array) => void) | undefined

@@ -19,14 +19,17 @@ export type Ticket = {
 
 export class Tickets {
   readonly #nowMs: () => number
-  /** The unused tickets by identity, in the order in which they expire. */
+  /** The unused tickets (single-use keys for bulk sockets) by identity, in the order in which they expire. */
   readonly #issued = new Map<string, Ticket>()
 
   constructor(nowMs: () => number = () => performance.now()) {
     this.#nowMs = nowMs
   }
 
-  /** Issues a ticket, or returns undefined if the peer has too many unused tickets. */
+  /**
+   * Issues a ticket (a key for one handshake of a bulk socket), or returns undefined if the peer has too many unused
+   * tickets.
+   */
   issue(peer: PeerId, opened: Ticket['opened']): Ticket | undefined {
     const nowMs = this.#nowMs()
     let own = 0
@@ -42,7 +45,7 @@ export class Tickets {
     return ticket
   }
 
-  /** Removes a ticket, and returns it unless it has expired. */
+  /** Removes a ticket (the one-time key for a bulk socket), and returns it unless it has expired. */
   take(identity: string): Ticket | undefined {
     const ticket = this.#issued.get(identity)
     this.#issued.delete(identity)

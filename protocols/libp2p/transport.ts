@@ -61,7 +61,7 @@ type Options = {
   readonly relayed: () => string[]
   /** Whether this peer has a relay reservation at the given peer. */
   readonly isRelay: (peer: PeerId) => boolean
-  /** Whether bulk is slowed down before it fills a queue. */
+  /** Whether bulk data (chunks and guests' memory) is slowed down before it fills a link's queue. */
   readonly pacesBulk: boolean
 }
 

@@ -13,7 +13,10 @@ const STANDINGS = ['unknown', 'alive', 'suspect', 'unreachable', 'lost'] as cons
 export const RANK = { unknown: 0, alive: 1, suspect: 2, unreachable: 3, lost: 4 } as const
 export const standingOf = (rank: number): Standing => STANDINGS[rank] as Standing
 
-/** `by` is the peer that suspects the member. It is NO_SLOT in other states, and when the claim names no known peer. */
+/**
+ * A statement about a member's state at an incarnation. `by` is the peer that suspects the member. It is NO_SLOT if the
+ * member is not a suspect, and when the statement names no known peer.
+ */
 export type Claim = {
   readonly slot: Slot
   readonly rank: number
@@ -21,7 +24,10 @@ export type Claim = {
   readonly by: Slot
 }
 
-/** Positive if the claim is newer than what is known, 0 if both are the same, negative if it is older. */
+/**
+ * Positive if the claim (a member's reported state and incarnation) is newer than what is known, 0 if both are the
+ * same, negative if it is older.
+ */
 export function compareClaim(
   claim: Pick<Claim, 'rank' | 'incarnation'>,
   rank: number,
@@ -32,7 +38,10 @@ export function compareClaim(
   return claim.incarnation - incarnation || claim.rank - rank
 }
 
-/** Converts an update from a message into a claim. The slot is NO_SLOT for a peer that is not in the roster. */
+/**
+ * Converts an update from a membership message into a claim, a statement about a member's state at an incarnation. The
+ * slot is NO_SLOT for a peer that is not in the roster.
+ */
 export const claimOf = (roster: Roster, { peer, state, incarnation, by }: Update): Claim => ({
   slot: slotOf(roster, peer),
   rank: RANK[state],
@@ -40,7 +49,10 @@ export const claimOf = (roster: Roster, { peer, state, incarnation, by }: Update
   by: slotOf(roster, by),
 })
 
-/** Converts a claim into an update for a message. Messages cannot say that a member is `unknown`. */
+/**
+ * Converts a claim (a member's state at one incarnation) into an update for a membership message. Messages cannot say
+ * that a member is `unknown`.
+ */
 export function updateOf(roster: Roster, { slot, rank, incarnation, by }: Claim): Update {
   const peer = peerAt(roster, slot)
   const state = standingOf(rank) as State

@@ -66,7 +66,10 @@ export function memberOf(members: Members, peer: PeerId): Member | undefined {
 export const rankOf = (members: Members, peer: PeerId): number =>
   members.ranks[memberSlot(members, peer)] ?? RANK.unknown
 
-/** Returns this peer's current claim about a member. */
+/**
+ * Returns this peer's current claim about a member: its SWIM state, its incarnation and, if it is suspected, its last
+ * accuser.
+ */
 export function claimAt({ incarnations, ranks, suspicions }: Members, slot: Slot): Claim {
   const rank = ranks[slot] as number
   const by = rank === RANK.suspect ? lastAccuser(suspicions, slot) : NO_SLOT

@@ -51,7 +51,10 @@ export type Chosen = {
 /** Caches the ring for each list of peers, because a simulation has thousands of peers with the same list. */
 const rings = new WeakMap<readonly NeighbourCandidate[], readonly Site[]>()
 
-/** Computes the layout for a peer, or returns undefined if that peer is not in `places`. */
+/**
+ * Computes the layout of sites from which a peer chooses its neighbours, or returns undefined if that peer is not in
+ * `places`.
+ */
 export function layoutOf(self: PeerId, places: readonly NeighbourCandidate[]): Layout | undefined {
   const own = places.find(({ peer }) => peer === self)
   if (own === undefined) return undefined
@@ -61,7 +64,7 @@ export function layoutOf(self: PeerId, places: readonly NeighbourCandidate[]): L
   const inOrder = (some: readonly NeighbourCandidate[]): PeerId[] =>
     some
       .map(({ metered, peer, relayed }) => {
-        // The weight is the same for both ends, so that they often choose each other.
+        // Both peers of a pair compute the same weight, so that they often choose each other as neighbours.
         const other = hashOf(peer)
         const weight = weightOf(Math.min(hash, other), Math.max(hash, other))
         return { peer, rank: (2 * Number(metered && !own.metered) + Number(relayed)) * 2 ** 32 + weight }

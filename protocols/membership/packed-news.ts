@@ -10,7 +10,7 @@ import { type Claim, RANK } from './claim.ts'
 import { NO_SLOT, type Roster } from './roster.ts'
 
 export const PACKED_BYTES = 15
-/** States have the codes 0 to 3, in the order of their ranks. */
+/** In a packed rumour, the states of a member have the codes 0 to 3, in the order of their values in `RANK`. */
 const FIRST_RANK = RANK.alive
 
 /**

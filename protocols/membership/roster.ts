@@ -18,7 +18,7 @@ export type Roster = {
    * treats them as small integers.
    */
   readonly hashes: Int32Array
-  /** The slot for each hash. Peers whose hashes collide are left out. */
+  /** Each peer's number in the roster (its slot), keyed by the peer's hash. Peers whose hashes collide are left out. */
   readonly byHash: ReadonlyMap<number, Slot>
 }
 

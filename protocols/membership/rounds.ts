@@ -41,8 +41,8 @@ const EVERYBODY_EVERY = 4
 /** With more time than this between two ticks, the process was suspended, and silence in that time proves nothing. */
 const SLEPT_MS = 1_000
 /**
- * The extra timeouts for probing another site of a quiet mesh. A satellite, or a modem that has to wake up, must not
- * cause indirect pings each time.
+ * The extra timeouts for probing another site in a mesh that keeps idle traffic between sites low. A satellite link, or
+ * a modem that has to wake up, must not cause indirect pings each time.
  */
 const FAR_MS = { direct: 900, all: 500 }
 
@@ -220,7 +220,8 @@ function askOthers(m: Membership, probe: Probe, dice: Dice, out: Effect[]): void
   const { seq, target } = probe
   const canRelay = (peer: PeerId): boolean => peer !== target && rankOf(m.members, peer) === RANK.alive
   const isNear = (peer: PeerId): boolean => m.layout?.near.has(peer) === true
-  // Inside a site the hosts help each other first: they are connected already, and cost no bytes between sites.
+  // For an indirect probe of a host of this site, the site's other hosts are asked first: they are connected already,
+  // and cost no bytes between sites.
   const near = isNear(target)
     ? drawConnected(m, PROBE_RELAYS, dice, (peer) => isNear(peer) && canRelay(peer))
     : []
@@ -230,7 +231,8 @@ function askOthers(m: Membership, probe: Probe, dice: Dice, out: Effect[]): void
     dice,
     (peer) => !near.includes(peer) && canRelay(peer),
   )
-  // A dial costs as much as fifty probes, so one late answer is no reason to make the helpers dial.
+  // A dial costs as much as fifty probes, so one late answer is no reason to make the peers that relay an indirect
+  // probe dial its target.
   const dials = isFar(m, target) && (!m.connected.has(target) || rankOf(m.members, target) === RANK.suspect)
   for (const relay of [...near, ...others]) {
     probe.relays.set(relay, 'asked')

@@ -13,8 +13,8 @@ export type Rumours = {
   readonly kinds: Uint8Array
   readonly said: Uint8Array
   /**
-   * The links of the queues, indexed by slot. The heads of the queues come after the last slot. The rumour that has
-   * waited longest follows its head.
+   * The links of the queues of rumours, indexed by each member's slot number. The heads of the queues come after the
+   * last slot. The rumour that has waited longest follows its queue's head.
    */
   readonly next: Uint16Array
   readonly previous: Uint16Array
@@ -88,7 +88,10 @@ function put(rumours: Rumours, slot: Slot, kind: number, said: number): void {
   next[slot] = head
 }
 
-/** Whether there is a new rumour. Reminders wait for a message that is sent anyway. */
+/**
+ * Whether there is a new rumour about a member's state. Rumours that are only reminders wait for a message that is sent
+ * anyway.
+ */
 export const pressing = (rumours: Rumours): boolean => rumours.urgent > 0
 
 /** Returns up to `count` rumours that were sent least often, and counts them as sent to `receivers` peers. */

@@ -45,8 +45,8 @@ export type Membership = {
    */
   readonly turns: { watched: PeerId[]; everybody: PeerId[] }
   /**
-   * The topology of a quiet mesh, in which probe rounds cover only this peer's site. It is undefined unless the mesh is
-   * quiet.
+   * The topology of a quiet mesh, which keeps idle traffic between sites low, so that probe rounds cover only this
+   * peer's site. It is undefined unless the mesh is quiet.
    */
   layout: Layout | undefined
   /** The cached choice of neighbours, or undefined when it must be computed again. */
@@ -122,7 +122,7 @@ export const nextSeq = (m: Membership): number => (m.seq = (m.seq + 1) % SEQ_END
 /** Returns this peer's own incarnation. */
 export const incarnationOf = ({ members }: Membership): number => members.incarnations[members.self] as number
 
-/** Applies a claim that is newer than the known one. */
+/** Applies a claim (a report of a member's state and incarnation) that is newer than the known one. */
 export function become(m: Membership, { slot, rank, incarnation, by }: Claim, out: Effect[]): void {
   const { members, nowMs } = m
   const { roster, ranks, self } = members
@@ -184,7 +184,10 @@ export function watchedOf(m: Membership): PeerId[] {
   return m.watched
 }
 
-/** Whether a member is at another site of a quiet mesh. */
+/**
+ * Whether a member is at another site and the mesh is quiet, which means that a peer probes only a few peers of other
+ * sites.
+ */
 export const isFar = ({ layout, self }: Membership, peer: PeerId): boolean =>
   layout !== undefined && peer !== self && !layout.near.has(peer)
 

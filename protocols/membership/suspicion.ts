@@ -5,12 +5,15 @@
 import { CONFIRMATIONS_MAX, PROBE_MS, SUSPICION_PERIODS, SUSPICION_STRETCH_MAX } from '../limits.ts'
 import { NO_SLOT, type Slot } from './roster.ts'
 
-/** The suspicions, in arrays that are indexed by slot. The values are valid only for suspects. */
+/** The suspicions, in arrays that are indexed by each peer's slot number. The values are valid only for suspects. */
 export type Suspicions = {
   readonly untilMs: Float64Array
   /** The estimated size of the mesh when the suspicion began, this peer and the suspect included. */
   readonly peers: Uint16Array
-  /** ACCUSERS entries for each slot: the first accuser, then the peers whose confirmations had an effect, then NO_SLOT. */
+  /**
+   * The accusers of each suspect, in ACCUSERS entries per member slot: the first accuser, then the peers whose
+   * confirmations had an effect, then NO_SLOT.
+   */
   readonly accusers: Int16Array
 }
 
@@ -28,7 +31,7 @@ export function suspect(all: Suspicions, slot: Slot, by: Slot, peers: number, no
   for (let at = 0; at < ACCUSERS; at++) all.accusers[slot * ACCUSERS + at] = at === 0 ? by : NO_SLOT
 }
 
-/** @returns Whether the confirmation is new and has an effect, so that it is worth passing on. */
+/** @returns Whether this confirmation of a suspicion is new and has an effect, so that it is worth passing on. */
 export function confirm({ accusers, peers, untilMs }: Suspicions, slot: Slot, by: Slot): boolean {
   let count = 0
   for (; count < ACCUSERS && accusers[slot * ACCUSERS + count] !== NO_SLOT; count++)

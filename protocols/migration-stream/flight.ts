@@ -29,9 +29,15 @@ export type Flight = {
 /** The acknowledgement time that is assumed until the first acknowledgement arrives. */
 const FIRST_MS = 100
 export const QUEUE_MS = {
-  /** The queue in ms while the guest's pause is far off. In this time a codec processes 20 MiB of memory. */
+  /**
+   * The data that a migration stream may queue, in ms, while the guest's pause is far off. In this time a codec
+   * processes 20 MiB of memory.
+   */
   long: 500,
-  /** The queue in ms when the guest's pause is near. With a shorter queue the link runs empty while a host is busy. */
+  /**
+   * The length in ms of the migration stream's queue when the guest is about to be paused. With a shorter queue the
+   * link runs empty while a host is busy.
+   */
   short: 20,
 }
 /**
@@ -40,8 +46,8 @@ export const QUEUE_MS = {
  */
 const GAIN = { long: 2, short: 1.2 }
 /**
- * The window while the guest is paused. It holds all remaining pages of most guests, so that the downtime does not grow
- * by a round trip for each part.
+ * The migration stream's window of bytes in flight while the guest is paused. It holds all remaining pages of most
+ * guests, so that the downtime does not grow by a round trip for each part.
  */
 export const PAUSED_FLIGHT_BYTES = 2 * 1024 ** 2
 /** A margin on the acknowledgement time, which varies with the work of the destination. */

@@ -99,7 +99,7 @@ export class StreamSender {
     this.#queueMs = QUEUE_MS.short
   }
 
-  /** Widens the window for a paused guest, because holding frames back then gains nothing. */
+  /** Widens the migration stream's send window once the guest is paused, because holding frames back then gains nothing. */
   hurry(): void {
     this.#flightBytesMin = PAUSED_FLIGHT_BYTES
   }

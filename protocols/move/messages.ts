@@ -220,7 +220,7 @@ const shape = tagged({
     cost,
     /** The destination's work on disks or memory besides downloading. Older versions ignore it. */
     work: optional(diskWork),
-    /** Why the guest did not start after the destination had taken the VM. */
+    /** Why the guest did not start after the move's destination had become the VM's owner. */
     startFailure: optional(clipped(300)),
   }),
   /**
@@ -262,14 +262,14 @@ const shape = tagged({
    */
   offer: record({ ...terms, isFinal: optional(boolean) }),
   /**
-   * Source → destination: like `offer`, for a guest whose memory the destination holds. The images lack what the guest
-   * wrote last, which came with its memory. With `isInFlight` the last of the memory may arrive after this message, and
-   * the destination takes the VM then.
+   * Source → destination: like `offer`, for a guest whose memory the destination holds. The disk images lack what the
+   * guest wrote last, which came with its memory. With `isInFlight` the last of the memory may arrive after this
+   * message, and the destination takes over the VM once it has arrived.
    */
   'hand-over': record({ ...terms, attempt, isInFlight: optional(boolean) }),
   /**
-   * Destination → source: the guest runs on the destination, or is placed there if it is to stay stopped. `wishes` is
-   * as in `seeded`.
+   * Destination → source: the guest runs on the destination, or is placed there if it is to stay stopped. `wishes`
+   * repeats the move's options, as in the `seeded` message.
    */
   running: record({ m: ulid, cost, wishes: optional(wishes), began: optional(began), wallMs }),
   /**

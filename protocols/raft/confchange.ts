@@ -73,7 +73,7 @@ const isJoint = ({ votersOutgoing }: Configuration): boolean => votersOutgoing.l
 const isEmpty = ({ voters, votersOutgoing, learners }: Configuration): boolean =>
   voters.length + votersOutgoing.length + learners.length === 0
 
-/** Applies the changes in order, to the incoming half. */
+/** Applies membership changes in order, to the incoming (new) half of a possibly joint Raft configuration. */
 function applied(before: Configuration, changes: readonly SingleChange[]): Outcome {
   const configuration = changes.reduce(one, before)
   return configuration.voters.length === 0 ? { refused: 'removed all voters' } : { configuration }

@@ -65,11 +65,11 @@ type Session = {
 
 export type Envelope<State> = {
   state: State
-  /** The agreed time; 0 until the first entry. */
+  /** The time that the Raft group has agreed on through its log; 0 until the first log entry. */
   clockMs: number
   /** The client sessions by id, the least recently used first. */
   readonly sessions: Map<number, Session>
-  /** The number of kept answers in all sessions, and their length in characters. */
+  /** The number of cached answers in all client sessions, and their length in characters. */
   readonly kept: { answers: number; length: number }
   /** The group's heartbeat and election timeouts, or undefined while the defaults of limits.ts apply. */
   timing: Timing | undefined
@@ -127,7 +127,8 @@ export type Answered<Command> =
 export type Applied<Command> =
   | Answered<Command>
   /**
-   * The group goes to a level that this version does not know. Nothing was changed, and no later entry may be applied.
+   * The Raft group goes to a feature level that this version does not know. Nothing was changed, and no later log entry
+   * may be applied.
    */
   | { readonly kind: 'unknown'; readonly level: number }
 
@@ -162,7 +163,8 @@ export function applyEntry<State, Command>(
       envelope.timing = asked.timing
       return { kind: 'answer', outcome: ok(null) }
     case 'feature':
-      // Two leaders may have proposed different levels; the entries can be in either order.
+      // The higher feature level wins, because two leaders may have proposed different levels, and their log entries
+      // can be in either order.
       envelope.level = Math.max(envelope.level, asked.level)
       return { kind: 'answer', outcome: ok(envelope.level) }
     case 'do':
@@ -212,7 +214,8 @@ function perform<State, Command>(
   const answer = command === undefined ? UNREADABLE : machine.apply(state, command, at, clockMs)
   const said = JSON.stringify(answer)
   keep(envelope, session, serial, said.length <= ANSWER_LENGTH_MAX ? said : '')
-  // The JSON is parsed again, so that the first answer is the same as every repeated one.
+  // The answer is parsed back from its JSON, so that the first answer equals the cached answer that a repeated command
+  // gets.
   const outcome = spoken(said)
   return command === undefined ? { kind: 'answer', outcome } : { kind: 'answer', outcome, command }
 }

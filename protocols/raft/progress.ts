@@ -48,7 +48,7 @@ export type PendingSnapshot = {
   sent: number
   /** Whether the snapshot's last part was sent. */
   ended: boolean
-  /** The number of heartbeats since the last part or acknowledgement. */
+  /** The number of heartbeats since a part of the snapshot was last sent or acknowledged. */
   idleBeats: number
 }
 

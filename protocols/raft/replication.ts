@@ -126,7 +126,7 @@ export function append(raft: Raft, kind: Entry['kind'], data: Uint8Array): numbe
 export function countApplied(raft: Raft, from: number, to: number): void {
   if (raft.role !== 'leader') return
   const bytes = logs.slice(raft.log, from, to).reduce((sum, { data }) => sum + data.length, 0)
-  // Entries of earlier leaders were never added to the count, so the difference can be negative.
+  // The result is clamped at 0, because entries of earlier leaders were never added to `uncommittedBytes`.
   raft.uncommittedBytes = Math.max(0, raft.uncommittedBytes - bytes)
 }
 

@@ -12,7 +12,7 @@ import type { Status } from './raft.ts'
 const LOOKS = 5
 export const STUCK_LOOK_MS = STUCK_WRITE_MS / LOOKS
 
-/** The oldest write at the last check, and the number of checks at which it was the oldest. */
+/** The leader's oldest unfinished disk write at the last check, and the number of checks at which it was the oldest. */
 export type Watch = { oldest: number | undefined; looks: number }
 
 export const newWatch = (): Watch => ({ oldest: undefined, looks: 0 })

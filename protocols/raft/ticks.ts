@@ -44,8 +44,8 @@ function tickLeader(raft: Raft): void {
     raft.electionElapsed = 0
     if (!checkQuorum(raft)) return becomeFollower(raft, raft.term, '')
     raft.transferee = ''
-    // A learner that went out of sync no longer holds commits up, and a failed transfer no longer keeps the
-    // configuration joint.
+    // The leader tries again to commit and to leave a joint configuration, because a learner that went out of sync no
+    // longer holds commits up, and a failed leadership transfer no longer keeps the configuration joint.
     advanceCommit(raft)
     leaveJoint(raft)
   }

@@ -97,13 +97,14 @@ const LOWER_STEP = 0.5
 const RAISE_EVERY_MS = 2_000
 const LOWER_EVERY_MS = 15_000
 /**
- * The longest backoff between raising the timing and lowering it again. If a lowered timing has held for longer than
- * this, the next raise resets the backoff.
+ * The longest backoff between raising the timing (the heartbeat interval and election timeout) and lowering it again.
+ * If a lowered timing has held for longer than this, the next raise resets the backoff.
  */
 const REST_MS_MAX = 3_600_000
 /**
- * The backoff between raising and lowering the timing while the group is idle. It is long because each entry costs
- * every peer a disk write, and no command is waiting for an election.
+ * The backoff between raising the heartbeat interval and election timeout and lowering them again while the group is
+ * idle. It is long because each change is a log entry that costs every peer a disk write, and no command is waiting for
+ * an election.
  */
 const REST_IDLE_MS = 6 * REST_MS_MAX
 
@@ -115,7 +116,7 @@ type Link = { readonly arrived: number[]; readonly sorted: number[] }
 
 export type Measuring = {
   readonly links: Map<MemberId, Link>
-  /** When this leader last proposed a timing, or started to lead. */
+  /** When this leader last proposed a heartbeat interval and election timeout for its group, or started to lead. */
   proposedMs: number
   /** Whether this leader's last proposal raised or lowered the timing. */
   direction: 'up' | 'down' | undefined
@@ -154,12 +155,12 @@ export type Event =
       readonly least?: Least | undefined
       /**
        * Returns whether a VM of the group has a synchronous copy. It reads every VM, so it is called only when the
-       * timeout has reached, or would reach, `NEEDLESS.msMax`.
+       * election timeout has reached, or would reach, `NEEDLESS.msMax`.
        */
       readonly hasPairs?: () => boolean
     }
 
-/** The group should agree on this timing. */
+/** The Raft group should agree on this heartbeat interval and election timeout. */
 export type Effect = { readonly kind: 'propose'; readonly timing: Timing }
 
 export const newMeasuring = (nowMs: number): Measuring => ({
@@ -188,7 +189,8 @@ export function step(measuring: Measuring, event: Event): Effect[] {
     measuring.restMs = held ? LOWER_EVERY_MS : Math.min(2 * measuring.restMs, REST_MS_MAX)
   }
   Object.assign(measuring, { direction, proposedMs: nowMs })
-  // The timing is lowered again only after a new window of round trips has been measured.
+  // The measured round trips are cleared, so that the heartbeat interval and election timeout are lowered again only
+  // after a new window of them has been measured.
   if (direction === 'down') links.clear()
   return [{ kind: 'propose', timing }]
 }
@@ -228,7 +230,7 @@ function proposal(
 type Wanted = { readonly heartbeatMs: number; readonly electionMs: number; readonly staggerMs: number }
 
 /**
- * Computes the timing that the measured links need.
+ * Computes the heartbeat interval and election timing that the measured links need.
  * @param measured The sorted round trips of each link.
  * @returns Undefined while too few links have been measured.
  */

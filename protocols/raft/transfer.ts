@@ -33,7 +33,7 @@ function startTransfer(raft: Raft, to: MemberId): boolean {
   if (transferee === to) return true
   raft.transferee = ''
   if (to === config.self) return true
-  // The transfer ends with the next quorum check, one election timeout from now.
+  // The timer is reset so that the leadership transfer ends with the next quorum check, one election timeout from now.
   raft.electionElapsed = 0
   raft.transferee = to
   if (theirs.match === logs.lastIndex(log)) send(raft, { kind: 'MsgTimeoutNow', to })

@@ -80,14 +80,17 @@ export function trafficOf({ peers }: AccessLink, peer: PeerId): PeerTraffic {
 export type Pulse = {
   /** The time at which the pulse (a report for rate control) was sent, by its sender's monotonic clock. */
   readonly atMs: number
-  /** The bytes of bulk data that the pulse's sender has read from the pulse's receiver. */
+  /** The bytes of bulk data that the sender of this rate control report has read from the report's receiver. */
   readonly readBytes: number
   /**
-   * The queueing delay of messages from the pulse's receiver to its sender, less the delay that messages from all peers
-   * have in common.
+   * The queueing delay of messages from the receiver of this pulse (a report for rate control) to its sender, less the
+   * delay that messages from all peers have in common.
    */
   readonly queueMs: number | undefined
-  /** The rate at which the pulse's receiver may send to the pulse's sender, in bytes per ms. */
+  /**
+   * The rate at which the receiver of this pulse (a report for rate control) may send to the pulse's sender, in bytes
+   * per ms.
+   */
   readonly share: number
 }
 
@@ -135,7 +138,7 @@ export function updateLink(
   if (commonMs < Infinity) link.commonQueueMs = from.length > 1 ? commonMs : 0
   updateRate(link.receiving, { nowMs, queueMs: commonMs, throughput: sum(speeds), rttMs })
   const rate = currentRate(link.receiving, nowMs)
-  // A peer that sends nothing yet may begin with an equal share.
+  // A peer that sends nothing yet may begin with an equal share of this peer's receiving rate.
   for (const traffic of link.peers.values()) traffic.receiveRate = rate / (from.length + 1)
   for (const [n, share] of fairShares(rate, speeds).entries()) (from[n] as PeerTraffic).receiveRate = share
 }

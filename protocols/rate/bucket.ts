@@ -35,7 +35,8 @@ export function take(buckets: readonly Bucket[], bytes: number, nowMs: number): 
  * serves requests that are refused instead of delayed.
  */
 export function takeWhole(each: Bucket, amount: number, nowMs: number): boolean {
-  // The debt is computed relative to now, so that an amount as large as the whole burst does not fail by rounding.
+  // The token bucket's debt is computed relative to now, so that an amount as large as the whole burst does not fail by
+  // rounding.
   const owedMs = Math.max(each.clearMs - nowMs, -each.burstMs) + amount / each.bytesPerMs
   if (owedMs > 0) return false
   each.clearMs = nowMs + owedMs

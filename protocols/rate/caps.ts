@@ -6,14 +6,20 @@ import type { PeerId } from '../ids.ts'
 import { type Bucket, bucket, setRate } from './bucket.ts'
 
 /**
- * Stands for everything outside the mesh (BitTorrent clients, web servers), as a peer in caps and as a site in the
- * operator's rules. No peer has such an id.
+ * Stands for everything outside the mesh (BitTorrent clients, web servers), as a peer in bandwidth limits and as a site
+ * in the operator's rules. No peer has such an id.
  */
 export const OUTSIDE = 'outside'
 
-/** One rate for all bulk that is sent to, or received from, any of these peers. */
+/**
+ * A bandwidth limit that is shared by all bulk data (chunks and guests' memory) sent to, or received from, any of the
+ * listed peers.
+ */
 export type Cap = {
-  /** The cap's name. A cap replaces an earlier cap of the same name, and takes over the debt of its token buckets. */
+  /**
+   * The bandwidth cap's name. A cap replaces an earlier cap of the same name, and takes over the debt of its token
+   * buckets.
+   */
   readonly name: string
   readonly peers: ReadonlySet<PeerId>
   readonly upBytesPerS: number | undefined
@@ -26,12 +32,12 @@ export type ActiveCap = {
   readonly down: Bucket | undefined
 }
 
-/** The burst that a cap allows after a pause: 1 % of the 5 s over which a cap has to hold. */
+/** The burst that a bandwidth cap allows after a pause: 1 % of the 5 s over which the cap has to hold. */
 export const CAP_BURST_MS = 50
 
 /**
- * Returns `caps` with their token buckets, to replace `active`. A cap keeps the buckets of the active cap of the same
- * name.
+ * Returns the bandwidth caps in `caps` with their token buckets, to replace `active`. A cap keeps the buckets of the
+ * active cap of the same name.
  */
 export function replaceCaps(active: readonly ActiveCap[], caps: readonly Cap[], nowMs: number): ActiveCap[] {
   const known = new Map(active.map((each) => [each.cap.name, each]))

@@ -19,11 +19,11 @@ export type DelayBasedRate = {
   rate: number
   /** The estimated capacity of the link, in bytes per ms. */
   capacity: number
-  /** The throughput while the queue was short. */
+  /** The throughput while the access link's queue was short. */
   goodThroughput: number
   /** The factor by which the rate grows while there is no queue. */
   growth: number
-  /** The last time at which the queue was empty. */
+  /** The last time at which the access link's queue was empty. */
   emptyMs: number
   /** The time until which the rate is reduced so that the queue drains. */
   drainUntilMs: number
@@ -41,9 +41,9 @@ export type Measurement = {
   readonly rttMs: number
 }
 
-/** The interval between updates of the rate. A queue grows by only a few ms in this time. */
+/** The interval between updates of the rate limit for bulk data. The link's queue grows by only a few ms in this time. */
 export const UPDATE_MS = 50
-/** How often the queue is emptied on purpose, so that its base delay is known (queue-delay.ts). */
+/** How often the access link's queue is emptied on purpose, so that the link's base delay is known (queue-delay.ts). */
 export const EMPTY_EVERY_MS = 10_000
 /**
  * The window over which throughput is measured. A receiver reads in bursts, so a shorter window would give erratic
@@ -52,8 +52,8 @@ export const EMPTY_EVERY_MS = 10_000
 export const MEASURED_MS = 250
 
 /**
- * The initial rate, 16 Mbit/s. TCP starts below that rate, and has found the limit of a slower link by the first
- * update.
+ * The initial rate of bulk data, 16 Mbit/s. TCP starts below that rate, and has found the limit of a slower link by the
+ * time that the rate is first updated.
  */
 const FIRST_RATE = 2_000
 /**
@@ -65,22 +65,31 @@ const TARGET_AT_RATE = 2_500
 /** A queue below this fraction of the target delay counts as empty. */
 const EMPTY_PART = 1 / 4
 /**
- * The number of updates kept, which cover one second. Their peak throughput shows what the link can carry, even if the
- * latest updates were disturbed.
+ * The number of rate updates whose measurements are kept, which cover one second. Their peak throughput shows what the
+ * link can carry, even if the latest updates were disturbed.
  */
 const HISTORY_MAX = 20
 /** The number of updates over which the current throughput is averaged, because bytes are counted in bursts. */
 const MEAN_OF = 5
-/** The time, in addition to a round trip, until a change of the rate shows in the measurements. */
+/**
+ * The time, in addition to a round trip, until a change of the rate limit for bulk data shows in the link's
+ * measurements.
+ */
 const REACTION_MS = 100
 /**
- * The time in which the queue settles at its target, as a multiple of a round trip plus REACTION_MS. With a smaller
- * multiple, the rate would oscillate.
+ * The time in which the link's queueing delay settles at its target, as a multiple of a round trip plus REACTION_MS.
+ * With a smaller multiple, the rate of bulk data would oscillate.
  */
 const SETTLING = 2
-/** The initial and largest growth factor of the rate. A larger factor would overshoot and build a long first queue. */
+/**
+ * The initial and largest growth factor of the bulk data rate. A larger factor would overshoot and build a long first
+ * queue on the link.
+ */
 const GROWTH_MAX = 1.5
-/** The factor by which the growth factor itself rises in each settling time while the queue is empty. */
+/**
+ * The factor by which the growth factor of the bulk data rate itself rises in each settling time while the link's queue
+ * is empty.
+ */
 const GROWTH_GAIN = 1.1
 /**
  * The fraction of the gap between estimated capacity and throughput that is given up at each update with a long queue.
@@ -96,9 +105,12 @@ const CAPACITY_PART_MIN = 1 / 4
  * have become slower.
  */
 const GOOD_DECAY = 1 - UPDATE_MS / 20_000
-/** The lowest estimate of the capacity, 80 kbit/s. From a lower value the rate would hardly grow again. */
+/**
+ * The lowest estimate of the link's capacity, 80 kbit/s. From a lower value the rate of bulk data would hardly grow
+ * again.
+ */
 const CAPACITY_MIN = 10
-/** The fraction of the rate that is used while the queue drains. */
+/** The fraction of the bulk data rate that is used while the access link's queue drains. */
 const DRAIN_PART = 0.8
 
 export const newDelayBasedRate = (): DelayBasedRate => ({
@@ -127,8 +139,8 @@ export function updateRate(state: DelayBasedRate, { nowMs, queueMs, throughput, 
   const targetMs = TARGET_MS * (TARGET_AT_RATE / Math.max(1, most)) ** (1 / 4)
   const settlingMs = SETTLING * (rttMs + REACTION_MS)
   const isEmpty = queueMs < targetMs * EMPTY_PART
-  // An empty queue restarts the drain timer even if another peer drained it. All peers on the link thus come to drain
-  // at the same time, so the queue really becomes empty.
+  // If the access link's queue is empty, the timer for draining it on purpose restarts, even if another peer drained
+  // it. All peers on the link thus come to drain at the same time, so the queue really becomes empty.
   if (isEmpty || state.emptyMs === -Infinity) state.emptyMs = nowMs
   if (nowMs > state.emptyMs + EMPTY_EVERY_MS) {
     state.emptyMs = nowMs

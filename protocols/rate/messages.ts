@@ -32,8 +32,8 @@ const pulseShape = record({
   /** The queueing delay of messages from the receiver to the sender, in microseconds; absent while it is unknown. */
   queueUs: optional(integer(0, COUNT_MAX)),
   /**
-   * The bytes per second that the pulse's receiver may send to its sender, whose access link other peers use as well.
-   * If it is absent, there is no limit.
+   * The bytes per second that the receiver of this rate control report may send to its sender, whose access link other
+   * peers use as well. If it is absent, there is no limit.
    */
   share: optional(integer(1, COUNT_MAX)),
 })

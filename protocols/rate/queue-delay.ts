@@ -20,7 +20,7 @@ export type QueueDelay = {
  * drift would look like a queue.
  */
 const CLOCK_DRIFT = 1e-4
-/** The time for which a sample is used. An older sample says nothing about the current queue. */
+/** The time for which a sample of the queueing delay is used. An older sample says nothing about the current queue. */
 const RECENT_MS = 150
 const SAMPLES_MAX = 8
 

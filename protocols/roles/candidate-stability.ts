@@ -11,7 +11,10 @@ export const newSights = (): Sights => new Map()
 
 /** One earlier outage of a candidate is forgotten each time that this much time passes without another outage. */
 const FORGIVEN_MS = 600_000
-/** The most outages that are counted for a candidate. This many multiply the time for which it must be stable by 32. */
+/**
+ * The most outages that are counted for a peer that may become a voter. This many multiply the time for which it must
+ * stay reachable by 32.
+ */
 const LOSSES_MAX = 5
 
 /**

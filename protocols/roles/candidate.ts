@@ -45,7 +45,7 @@ const RTT_UNKNOWN_MS = 150
 const RTT_WORST_MS = 300
 const DAY_MS = 86_400_000
 
-/** The most points that a candidate can score for each criterion. */
+/** The most points that a peer can score for each criterion when the leader chooses voters. */
 const WEIGHTS = { near: 40, steady: 20, mains: 20, uptime: 20 } as const
 /**
  * The bonus points of a current voter, which a candidate must outscore to replace it. The bonus is more than uptime,

@@ -40,8 +40,8 @@ export type Look = {
   /** The peers that keep a copy of the site's log now, according to that log. */
   readonly current: readonly PeerId[]
   /**
-   * One entry for each candidate in another site: the peers of `current` that are still admitted, and some peers that
-   * have answered.
+   * One entry for each peer of another site that is a candidate to keep a copy of this site's log: the peers of
+   * `current` that are still admitted, and some peers that have answered.
    */
   readonly offers: readonly Offer[]
   /** The leader, and the uplink of its site. */
@@ -70,7 +70,8 @@ export function chooseLogHolders(look: Look): PeerId[] {
   take(present, apart('site'))
   take(best, (offer) => spread(offer) && offer.uplink !== uplink)
   take(best, spread)
-  // A copy behind the same uplink is better than no copy, and so is a copy on a metered, unreachable or draining peer.
+  // A copy of the site's log behind the same uplink is better than no copy, and so is a copy on a metered, unreachable
+  // or draining peer.
   take(best, apart('site'))
   if (chosen.length === 0) chosen.push(...[...present, ...best, ...sound, ...held].slice(0, 1))
   take(sound, apart('site'))

@@ -50,8 +50,8 @@ export function placeLeader(
     placing.better = undefined
     return undefined
   }
-  // Among voters at the same distance, each measurement may prefer a different voter. That does not restart the waiting
-  // time.
+  // Among voters at the same distance, each measurement may prefer a different voter as leader. That does not restart
+  // the wait before leadership is transferred.
   if (placing.better === undefined || !better.includes(placing.better.member))
     placing.better = { member: best, sinceMs: nowMs }
   if (nowMs - placing.better.sinceMs < BETTER_FOR_MS || nowMs - placing.lastMs < LEAD_MS_MIN) return undefined

@@ -55,7 +55,7 @@ export type Roles = {
   inFlightMs: number | undefined
 }
 
-/** A new leader starts with an empty state. */
+/** Returns the empty state with which a new leader starts to plan its group's voters. */
 export const newRoles = (kind: Kind, keepsAll: boolean, nowMs: number): Roles => ({
   kind,
   keepsAll,
@@ -125,7 +125,8 @@ export function planOf(roles: Roles, look: Look): Plan {
     eligible.map((each) => [each.member, pointsOf(roles, each, eligible, isVoter, nowMs)]),
   )
   const wanted = best(usable, points, target).map(({ member }) => member)
-  // A voter that is unreachable, or one too many in its site, is better than one voter less.
+  // Current voters fill the remaining seats, because a voter that is unreachable, or one too many in its site, is
+  // better than one voter less.
   for (const member of incumbents(roles, look, byMember, eligible)) {
     if (wanted.length < target.voters && !wanted.includes(member)) wanted.push(member)
   }

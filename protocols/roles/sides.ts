@@ -17,12 +17,15 @@ type Measured = {
 
 type Link = { readonly a: string; readonly b: string; readonly rttMs: number }
 
-/** The sites on one side of a long link, sorted by id. */
+/** A group of nearby sites, sorted by id, that a link with a long round trip separates from the other sites. */
 export type Side = readonly string[]
 
 /** The shortest round trip that can separate two sides of the mesh. Sites that are closer are in the same region. */
 const LONG_MS = 30
-/** The factor by which links between sides of the mesh must be longer than all other links of the spanning tree. */
+/**
+ * The factor by which links between sides of the mesh (groups of nearby sites) must be longer than all other links of
+ * the sites' spanning tree.
+ */
 const LONGER = 2
 const MEASURED_MIN = 8
 /**
@@ -32,8 +35,8 @@ const MEASURED_MIN = 8
 const SIDES_MAX = 6
 
 /**
- * A leader's observations of the sides of the mesh. A new division affects the choice of voters only after it has been
- * stable for a while.
+ * A leader's observations of how the mesh divides into sides (groups of nearby sites). A new division affects the
+ * choice of voters only after it has been stable for a while.
  */
 export type SidesSeen = {
   inForce: readonly Side[]
@@ -55,8 +58,8 @@ export const newSidesSeen = (nowMs: number): SidesSeen => ({
  */
 const LOOK_MS = 5_000
 /**
- * The time for which a division into sides must be stable before it takes effect. To replace an earlier division, it
- * must outlast most outages and transfers, which stretch round trips.
+ * The time for which a division of the mesh into sides (groups of nearby sites) must be stable before it takes effect.
+ * To replace an earlier division, it must outlast most outages and transfers, which stretch round trips.
  */
 const LASTING_MS = { first: 5_000, next: 120_000 }
 
@@ -68,8 +71,8 @@ export function lookAtSides(seen: SidesSeen, peers: readonly Measured[], nowMs: 
     seen.latest = sides
     seen.sinceMs = nowMs
   }
-  // If the number of sites has doubled, the old division of the mesh into sides is obsolete, and the new division takes
-  // effect as quickly as a first one.
+  // If the number of sites has doubled, the old division of the mesh into sides (groups of nearby sites) is obsolete,
+  // and the new division takes effect as quickly as a first one.
   const isOutgrown = sitesIn(seen.inForce) * 2 <= sitesIn(sides)
   if (nowMs - seen.sinceMs >= (isOutgrown ? LASTING_MS.first : LASTING_MS.next)) seen.inForce = sides
 }
@@ -77,9 +80,10 @@ export function lookAtSides(seen: SidesSeen, peers: readonly Measured[], nowMs: 
 const sitesIn = (sides: readonly Side[]): number => sides.reduce((sum, side) => sum + side.length, 0)
 
 /**
- * Maps each site to its side, for the sides that must not have a majority of the voters. If the mesh breaks, the
- * largest part should go on: so a side with most of the sites has the majority, and all others share the rest. Without
- * such a side every side has a minority, so the other sides can outvote it.
+ * Maps each site to its side (a group of nearby sites that are likely to be cut off together), for the sides that must
+ * not have a majority of the voters. If the mesh breaks, the largest part should go on: so a side with most of the
+ * sites has the majority, and all others share the rest. Without such a side every side has a minority, so the other
+ * sides can outvote it.
  */
 export function minorSides(sides: readonly Side[]): ReadonlyMap<string, string> {
   if (sides.length < 2) return new Map()
@@ -93,8 +97,8 @@ export function minorSides(sides: readonly Side[]): ReadonlyMap<string, string> 
 }
 
 /**
- * Divides the sites of a mesh into sides, the largest first. Returns one side when no links are much longer than the
- * rest.
+ * Divides the sites of a mesh into sides (groups of nearby sites that are likely to be cut off together), the largest
+ * first. Returns one side when no links are much longer than the rest.
  */
 export function sidesOf(peers: readonly Measured[]): Side[] {
   const tree = spanning(linksOf(peers)).toSorted((one, other) => other.rttMs - one.rttMs)

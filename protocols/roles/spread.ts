@@ -7,13 +7,13 @@ export type FailureDomains = { readonly site: string; readonly uplink: string; r
 export type Caps = {
   readonly site: number
   readonly uplink: number
-  /** The most voters on each side of the mesh. A side that is not listed has no limit. */
+  /** The most voters on each side of the mesh (a group of nearby sites). A side that is not listed has no limit. */
   readonly sides?: ReadonlyMap<string, number>
 }
 
 /**
- * Returns how many of the candidates in `places` can be added to `taken` within the caps. Counting stops at `enough`.
- * Returns 0 if `taken` already exceeds the caps.
+ * Returns how many of the candidates in `places` can be added to the voters in `taken` within `caps`, the limits per
+ * side of the mesh, site and uplink. Counting stops at `enough`. Returns 0 if `taken` already exceeds the limits.
  */
 export function roomFor(
   places: readonly FailureDomains[],
@@ -49,7 +49,7 @@ export function fits(places: readonly FailureDomains[], caps: Caps): boolean {
   )
 }
 
-/** Returns the total number of voters by which the sides of the mesh exceed their caps. */
+/** Returns the total number of voters by which the sides of the mesh exceed their voter limits in `caps`. */
 export const excessOf = (places: readonly FailureDomains[], caps: Caps): number =>
   [...countOf(places, 'side')].reduce((sum, [side, count]) => sum + Math.max(0, count - capOf(caps, side)), 0)
 
@@ -88,8 +88,8 @@ class Flow {
   }
 
   /**
-   * Sends one more unit along the shortest augmenting path, which may reroute earlier units. Returns false if there is
-   * no such path.
+   * Sends one more unit of flow along the shortest augmenting path, which may reroute earlier units. Returns false if
+   * there is no such path.
    */
   push(): boolean {
     const before = new Map([['', '']])

@@ -32,8 +32,8 @@ export type Target = {
   readonly voters: number
   readonly caps: Caps
   /**
-   * The fraction of all sites that is on each side of the mesh. A side should have about the same fraction of the
-   * voters.
+   * The fraction of all sites that is on each side of the mesh (a group of nearby sites). A side should have about the
+   * same fraction of the voters.
    */
   readonly shares: ReadonlyMap<string, number>
 }
@@ -50,10 +50,12 @@ export function targetOf(kind: Kind, eligible: readonly Sided[], sides: Readonly
   const uplinks = countOf(eligible, 'uplink').size
   const rows = kind === 'mesh' ? MESH : SITE
   const sitesOn = countOf([...new Map(eligible.map((each) => [each.site, each])).values()], 'side')
-  // A side that consists of a single distant site gets no share of the votes, because its vote would only be slow.
+  // A side (sites that are likely to be cut off together) that consists of a single distant site gets no share of the
+  // votes, because its vote would only be slow.
   const shares = new Map([...sitesOn].map(([side, count]) => [side, count === 1 ? 0 : count / sites]))
   const most = rows.find((row) => sites >= row[0] && eligible.length >= row[1])?.[2] ?? 1
-  // Fewer voters are better than a majority behind one uplink, or on the smaller side. The spread over sites is never given up.
+  // Fewer voters are better than a majority behind one uplink, or on the smaller side of a long link that divides the
+  // mesh. The spread of voters over sites is never given up.
   for (const [heedSides, heedUplinks] of HEEDED) {
     for (let voters = most; voters > 1; voters -= 2) {
       const caps = {
@@ -68,8 +70,8 @@ export function targetOf(kind: Kind, eligible: readonly Sided[], sides: Readonly
 }
 
 /**
- * Whether to enforce the limits per side and per uplink, as pairs in the order in which they are tried. The limit per
- * side is relaxed first.
+ * Whether to enforce the limits on voters per side (sites that are likely to be cut off together) and per uplink, as
+ * pairs in the order in which they are tried. The limit per side is relaxed first.
  */
 const HEEDED = [
   [true, true],
@@ -91,7 +93,7 @@ function capsOf(kind: Kind, voters: number, sites: number, uplinks: number): Cap
   }
 }
 
-/** A candidate together with the side of the mesh that its site is on. */
+/** A candidate voter together with its site's side of the mesh, a group of sites that are likely to be cut off together. */
 export type Sided = Candidate & { readonly side?: string }
 export type Scored = Sided & {
   /** The candidate's score, including a bonus if it is already a voter. */
@@ -99,9 +101,9 @@ export type Scored = Sided & {
 }
 
 /**
- * Chooses the best voters, as many as the caps allow and at most `target.voters`. Each pick prefers sites with fewer
- * voters, then sides that have less than their share, then uplinks with fewer voters, then the site with the best
- * candidate, and then the better candidate.
+ * Chooses the best voters, as many as the limits per side of the mesh, site and uplink allow and at most
+ * `target.voters`. Each pick prefers sites with fewer voters, then sides that have less than their share, then uplinks
+ * with fewer voters, then the site with the best candidate, and then the better candidate.
  */
 export function choose(from: readonly Scored[], { voters, caps, shares }: Target): Scored[] {
   const best = new Map<string, number>()
@@ -122,7 +124,8 @@ export function choose(from: readonly Scored[], { voters, caps, shares }: Target
       (best.get(b.site) ?? 0) - (best.get(a.site) ?? 0) ||
       b.points - a.points ||
       (a.member < b.member ? -1 : 1)
-    // A choice that would leave too little room for the remaining voters is skipped.
+    // A candidate is skipped if choosing it would leave too little room for the remaining voters under the limits per
+    // site and per uplink.
     const next = left.toSorted(order).find((each) => {
       const taken = [...chosen, each]
       const rest = left.filter((other) => other !== each)

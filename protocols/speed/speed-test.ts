@@ -1,4 +1,7 @@
-/** Both ends of a test of a link's speed (messages.ts). It is bulk traffic: it keeps to caps, and to a short queue. */
+/**
+ * Both ends of a test of a link's speed (messages.ts). The test is bulk traffic: it obeys the bandwidth limits, and
+ * keeps the link's queue short.
+ */
 import type { Clock } from '../clock.ts'
 import { failureOf } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
@@ -21,13 +24,13 @@ const FIRST_BYTES = 8 * FILLER_BYTES
  */
 const PART_MS = { aimed: 2_000, enough: 900 }
 /**
- * The bounds on the factor by which each part of a test is larger than the part before. The lower bound keeps a test to
- * six parts, and the upper bound keeps a burst from inflating the next part.
+ * The bounds on the factor by which each part of a link's speed test is larger than the part before. The lower bound
+ * keeps a test to six parts, and the upper bound keeps a burst from inflating the next part.
  */
 const GROWTH = { least: 3, most: 32 }
 /**
- * The most parallel channels for one part of a test. Large parts use several, because a new TCP connection of a busy
- * host may stay at a third of the link's rate for the whole test.
+ * The most parallel channels for one part of a link's speed test. Large parts use several, because a new TCP connection
+ * of a busy host may stay at a third of the link's rate for the whole test.
  */
 const CHANNELS_MAX = 4
 /** The speed is measured over spans of this length. Frames that are less than BURST_MS apart were read at once. */
@@ -118,13 +121,15 @@ function receivePart(
 }
 
 /**
- * Returns the speed of one part of a test, in bytes per second. The fastest span counts, because a busy host stalls now
- * and then. The first third of the bytes is ignored, because TCP starts slowly and a cap allows a burst.
+ * Returns the speed measured in one part of a link's speed test, in bytes per second. The fastest time span counts,
+ * because a busy host stalls now and then. The first third of the bytes is ignored, because TCP starts slowly and a
+ * bandwidth limit allows a burst.
  */
 export function speedOf(part: readonly Arrival[]): number | undefined {
   const arrivals = part.slice(Math.floor(part.length / 3))
   const speeds = arrivals.flatMap((first, at) => {
-    // Frames that are read at once have arrived earlier, so a span begins only with the last of them.
+    // Frames that are read at once have arrived earlier, so a time span over which the speed is measured begins only
+    // with the last of them.
     const isLastOfBurst = (arrivals[at + 1]?.atMs ?? 0) - first.atMs >= BURST_MS
     return isLastOfBurst
       ? speedBetween(

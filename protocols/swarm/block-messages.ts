@@ -40,8 +40,8 @@ export const BLOCK_SHAPES = {
    */
   blocks: record({ heartbeat: optional(boolean) }),
   /**
-   * Downloader → source: requests the sketch of the image, by which similar images are found. The source
-   * may take `patienceMs` to make the image's block list first.
+   * Downloader → source: requests the image's sketch, a sample of its block fingerprints by which similar images are
+   * found. The source may take `patienceMs` to make the image's list of block fingerprints first.
    */
   'sketch-of': record({ patienceMs: optional(integer(0, 2 ** 32)) }),
   /**

@@ -101,7 +101,10 @@ const abilities = record({
   pools: optional(
     looseList(record({ name: text(32), bytes: counter, fault: optional(clipped(200)) }), 2 * HOST_POOLS_MAX),
   ),
-  /** Pools that use the capacity of the pool `with`. Earlier versions do not see them, and so count their VMs in the data folder. */
+  /**
+   * The storage pools that share the capacity of the pool named in `with`. Earlier versions do not see them, and so
+   * count their VMs against the data folder's capacity.
+   */
   sharedPools: optional(
     looseList(record({ name: text(32), with: text(32), fault: optional(clipped(200)) }), HOST_POOLS_MAX),
   ),
@@ -297,7 +300,10 @@ const sampledVm = record({
   diskWrittenBytes: counter,
 })
 
-/** Orders the messages of an author: by `life`, then by `sequence`. */
+/**
+ * The fields that order the messages of an author: first `life`, which identifies the author's process, then
+ * `sequence`.
+ */
 const author = {
   author: peerId,
   /** Identifies the author's process: grows with each start, as far as its clock does. */

@@ -31,7 +31,7 @@ const terms = {
   port: portNumber,
   /** Whether the tunnel carries packets of guests; otherwise one host only relays for the other. */
   carries: boolean,
-  /** The path that already works, which this negotiation leaves unchanged. */
+  /** The tunnel's network path that already works, which this negotiation between the two hosts leaves unchanged. */
   path: optional(oneOf(...PATHS)),
   /** A host with which the sender has a direct tunnel. `seen` is the sender's endpoint as that host sees it. */
   relay: optional(peerId),

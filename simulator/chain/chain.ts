@@ -1,6 +1,6 @@
 /**
- * One run of the simulated chain of shops: performs commands and faults, writes them down as a script, and shows
- * everything to the checkers.
+ * One run of the simulated retail chain, whose shops are sites: performs commands and faults, writes them down as a
+ * script, and shows everything to the checkers.
  */
 import { writeFileSync } from 'node:fs'
 import { volumesOf } from '../../node/state/volumes.ts'
@@ -195,7 +195,8 @@ export class Chain {
   #writeOff(host: SimHost): void {
     const { shops } = this
     shops.dead.add(host)
-    // A snapshot may have followed its VM to this host since the last check.
+    // The checker looks at the hosts again first, because a snapshot may have followed its VM to this host since the
+    // last check.
     this.#results.look()
     this.#results.died(host)
     this.data.died(host, (id, volume) => {

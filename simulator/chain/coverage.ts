@@ -56,7 +56,7 @@ export class Coverage {
 export function subjects(): string[] {
   const operations = Object.entries(OPERATIONS).flatMap(([method, { changes }]) => (changes ? method : []))
   const keys = keysOf(storedSpec.toJSONSchema({ unrepresentable: 'any' }) as Schema, 'spec')
-  // The keys of a removed disk are left out, because they are the same as the keys of any disk.
+  // The spec keys under `removedDisks` are left out, because they are the same as the keys of any disk.
   return [...operations, ...keys.filter((key) => !key.startsWith('spec.removedDisks.')), ...MERGE_MOMENTS]
 }
 

@@ -31,7 +31,7 @@ const POLL_MS = 5_000
 const CALM_MS = 25_000
 /**
  * The time for which a problem may exist before `status` reports it. Other sites learn of a problem only with the next
- * digest.
+ * summary (digest) that its site publishes.
  */
 const UNNAMED_MS = 90_000
 /** The time allowed for one command that `status` advises, and for following all of its advice. */
@@ -265,7 +265,7 @@ async function takeAdvice(chain: Chain, { next: [program, ...words], on, text }:
   await type(chain, at, { words: asks ? [...filled, '--yes'] : filled })
 }
 
-/** Cuts the power of a host with armed VMs, and checks that their standbys start them. */
+/** Cuts the power of a host whose VMs are armed for automatic takeover, and checks that their standbys start them. */
 async function pullPlug(chain: Chain): Promise<void> {
   const { shops } = chain
   const armed = [...shops.vms().values()].filter(
@@ -302,7 +302,8 @@ async function readEverything(chain: Chain): Promise<void> {
   const sites = [...new Set(shops.up().map(({ terms }) => terms.site))]
   let round = 0
   await until(chain, READ_MS, async () => {
-    // Each round tries another site, because the VM's placement rules may make a site refuse the fork.
+    // Each round tries another site, because the VM's placement rules may make a site refuse the fork, the new VM that
+    // replaces the lost one.
     const forkSite = sites[round++ % sites.length]
     const others = round > 1 ? await otherNames(chain) : undefined
     const lines = unseen().flatMap(({ vm, ...last }) => {
@@ -315,7 +316,8 @@ async function readEverything(chain: Chain): Promise<void> {
         .find((each) => each.site === site && volume !== undefined && volumeIn(each.record, volume))
       // A volume that its site no longer knows has left with its VM, perhaps under another name.
       const holder = named ?? (free === undefined ? shops.vms().get(vm) : undefined)
-      // A VM and its fork cannot run at the same time, so the running twin is stopped first.
+      // A VM and its fork (a new VM that replaced it when it was lost) cannot run at the same time, so the other of the
+      // two is stopped first if it runs.
       const reader = holder?.id ?? free?.lostWith?.vm
       const twin = shops
         .guests()
@@ -323,7 +325,8 @@ async function readEverything(chain: Chain): Promise<void> {
       if (twin !== undefined) return `vm stop ${twin.vm} --kill`
       if (holder?.spec.barred !== undefined) return `vm set ${holder.address} --no-barred`
       if (holder !== undefined) return `vm restart ${holder.address} --kill`
-      // The manual says to use a fork to reach a volume that only the standby of a dead host has.
+      // The manual says to use a fork (a new VM that replaces the lost one) to reach a volume that only the standby of
+      // a dead host has.
       if (free?.lostWith !== undefined && shops.dead.has(shops.hostOf(free.host) as SimHost))
         return `vm failover ${free.lostWith.vm} --as read-${volume} --to ${forkSite} --force --yes`
       const disks = [{ image: 'base' }, { volume, sizeMiB: 1 }]

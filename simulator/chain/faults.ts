@@ -12,7 +12,10 @@ type Fault = {
   readonly weight: number
   /** Whether the fault makes the host, or its whole site, unreachable for other peers. */
   readonly silences?: 'host' | 'site'
-  /** Whether the host must work as usual. Such a fault excuses nothing, and other faults may strike meanwhile. */
+  /**
+   * Whether the host must work as usual during the fault. Such a fault excuses no failure, and other faults may strike
+   * meanwhile.
+   */
   readonly isHarmless?: true
   strike(host: SimHost, shops: Shops): (() => void) | void
 }

@@ -1,6 +1,6 @@
 /**
- * Defines the chain of shops as a kind of simulation: how to run one seed, how to sum up a batch, and how to print
- * both.
+ * Defines the `chain` simulation, whose sites are the shops of a retail chain: how to run one seed, how to sum up a
+ * batch, and how to print both.
  */
 import type { Kind, Range } from '../kind.ts'
 import type { Finding } from './chain.ts'

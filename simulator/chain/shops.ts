@@ -40,9 +40,12 @@ const FILES = [
 ]
 export const sourceOf = (image: string): string =>
   image.startsWith('app') ? `docker://registry.example/${image}:1` : `/${image}`
-/** The names of the shops, which have three, two and one hosts. A larger chain repeats this pattern. */
+/**
+ * The names of the sites that are shops of the simulated retail chain. They have three, two and one hosts, and a larger
+ * chain repeats this pattern.
+ */
 const SHOPS = ['harbour', 'hill', 'cove']
-/** In one seed of this many, the smallest shop has a metered uplink. */
+/** In one seed of this many, the smallest of the simulated shops (branch sites) has a metered uplink. */
 const METERED_EVERY = 7
 const CHUNK_BYTES = 4_096
 
@@ -87,7 +90,10 @@ export class Shops {
   readonly recovered = new Set<string>()
   /** When each host last woke from a suspend. */
   readonly wokeMs = new Map<SimHost, number>()
-  /** Whether the shops are limited sites, so that only the office is trusted. This is so in half of the seeds. */
+  /**
+   * Whether the simulated shops (branch sites) have limited rights, so that only the site `office` is trusted. This is
+   * so in half of the seeds.
+   */
   readonly areLimited: boolean
   /**
    * Every role that an operator has tried to grant to a limited site, as that site's name, a space, and the name of the
@@ -174,8 +180,8 @@ export class Shops {
   }
 
   /**
-   * Returns all VMs by id. The same map is returned until a log changes. If two logs have a VM, the record with the
-   * higher epoch counts.
+   * Returns all VMs by id. The same map is returned until a site's log changes. If the logs of two sites have a VM, the
+   * record with the higher epoch counts.
    */
   vms(): ReadonlyMap<string, Vm> {
     this.#readLogs()

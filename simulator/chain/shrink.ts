@@ -19,7 +19,8 @@ export async function shrink(
       Object.assign(best, { script: smaller.filter(({ atMs }) => atMs <= found.atMs), finding: found })
     return found !== undefined
   }
-  // Most findings need only the steps that mention their VM, and the faults.
+  // The first attempt keeps only the faults and the script's steps that mention the affected VM, because most broken
+  // rules need no more to be reproduced.
   const name = finding.subject.split('/').at(-1) ?? ''
   const before = script.filter(({ atMs }) => atMs <= finding.atMs)
   if (!(await attempt(before.filter((step) => 'fault' in step || printStep(step).includes(name)))))

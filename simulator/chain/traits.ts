@@ -1,6 +1,6 @@
 /**
- * Generates random specs for the VMs of a chain from tables of traits. Every key of a spec is in some row, which
- * test/simulations/chain.test.ts checks.
+ * Generates random specs for the VMs of a simulated retail chain from tables of traits. Every key of a spec is in some
+ * row, which test/simulations/chain.test.ts checks.
  */
 import type { Random } from '../random.ts'
 import { FLEET, OFFICE } from './shops.ts'
@@ -62,7 +62,7 @@ const OF_ALL: readonly Trait[] = [
 ]
 
 const standby: Trait = ({ dice, site }) => {
-  // A shop of one host has no standby, and few operators ask for one there.
+  // A site with one host can have no standby, and few operators ask for one there.
   if (/^(cove|office)/.test(site) && dice.chance(0.9)) return {}
   const remote = site !== OFFICE && dice.chance(0.5) && { replicas: [OFFICE], remoteRpo: '1m' }
   return { protect: { rpo: '0', ...remote }, failover: dice.pick(['automatic', 'automatic', 'manual']) }

@@ -1,6 +1,6 @@
 /**
- * Checks for the half of the seeds in which the shops are limited sites: a shop must not hold other sites' data, and
- * the mesh must survive the loss of its only trusted site.
+ * Checks for the half of the seeds in which the simulated shops (branch sites) have limited rights: a shop must not
+ * hold other sites' data, and the mesh must survive the loss of its only trusted site.
  */
 import { MESH_GROUP } from '../../node/state/genesis.ts'
 import type { StatusView } from '../../node/rpc/views.ts'
@@ -12,8 +12,8 @@ import { OFFICE } from './shops.ts'
 const SETTLE_MS = 20_000
 
 /**
- * Checks that a host of a limited site holds recovery points and disks only of VMs that its site has had, was given, or
- * was asked to hold.
+ * Checks that a host of a site with limited rights holds recovery points and disks only of VMs that its site has had,
+ * was given, or was asked to hold.
  */
 export function checkStrangers({ flag, orders, shops }: Chain): void {
   for (const host of shops.up()) {
@@ -34,8 +34,8 @@ export function checkStrangers({ flag, orders, shops }: Chain): void {
 }
 
 /**
- * Simulates the theft of the office. A shop takes the mesh over, root on each other host does what `status` advises,
- * and the office is removed.
+ * Simulates the theft of the office, the only trusted site of a retail chain. A shop's site takes the mesh over, root
+ * on each other host does what `status` advises, and the office is removed.
  */
 export async function loseOffice(chain: Chain): Promise<void> {
   const { flag, shops, terminals } = chain

@@ -1,6 +1,6 @@
 /**
- * Upgrades Godwit on a chain's hosts through a fleet while everything else happens, and checks that no host needs a
- * repair on site afterwards.
+ * Upgrades Godwit on the hosts of the simulated retail chain through a fleet while the scenario's other commands and
+ * faults go on, and checks that no host needs a repair on site afterwards.
  */
 import type { SimHost } from '../host.ts'
 import type { Chain } from './chain.ts'
@@ -27,7 +27,7 @@ export async function upgradeHosts(
     await type(office, `image import ${release} /${release}`)
     const host = { release, config: { labels: { shop: '${site.name}' } } }
     const update = { waves: dice.pick([['100%'], ['1', '100%']]), deadline: '20s', bake: '5s' }
-    // The office is not upgraded, because the checkers rely on its peer.
+    // The site `office` is not upgraded, because the simulation's checkers rely on its peer.
     const sites = shops.sites.filter((site) => site !== OFFICE)
     await type(office, `apply --sign-with ${KEY_FILE} ${piped({ fleet: 'hosts', sites, host, update })}`)
     await terminals.sleep(20_000 + dice.below(20_000))

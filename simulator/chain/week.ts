@@ -40,7 +40,10 @@ const DRAWS_MAX = 20
  */
 const RACE_MS = 150
 const TURNS = 4
-/** In one seed of this many, the only host of the smallest shop dies. Random faults seldom cause that. */
+/**
+ * In one seed of this many, the only host of the smallest shop (a site of the simulated retail chain) dies. Random
+ * faults seldom cause that.
+ */
 const FIRES_EVERY = 10
 
 export class Week {
@@ -284,7 +287,10 @@ export class Week {
     return forMs
   }
 
-  /** Returns whether a host is exempt from a fault. The office never dies, and at most one host dies in a run. */
+  /**
+   * Returns whether a host is exempt from a fault. No host at the simulated retail chain's office site ever dies, and
+   * at most one host dies in a run.
+   */
   #isSpared({ terms }: SimHost, fault: string): boolean {
     return fault === 'death' && (terms.site === OFFICE || this.#chain.shops.dead.size > 0)
   }
@@ -309,7 +315,7 @@ export class Week {
   }
 
   /**
-   * Picks a random VM. It favours VMs to which more can happen: VMs of larger shops, and above all VMs in the middle of
+   * Picks a random VM. It favours VMs to which more can happen: VMs of larger sites, and above all VMs in the middle of
    * a broken update or without their standby.
    */
   #someVm(): Vm | undefined {
@@ -330,8 +336,8 @@ export class Week {
   #someTerminal(vm: Vm | undefined): SimHost {
     const { shops } = this.#chain
     const heard = (site?: string): SimHost[] => shops.up(site).filter((host) => !shops.away.has(host))
-    // When the shops have only limited trust, commands are typed less often at other shops, where most would be
-    // refused.
+    // When the simulated shops (branch sites) have only limited rights, commands are typed less often at shops other
+    // than the VM's, where most would be refused.
     const far = shops.areLimited && this.#dice.chance(0.6) ? [] : [heard(), shops.up()]
     const groups = [heard(OFFICE), heard(vm?.site), ...far].filter(({ length }) => length > 0)
     return this.#dice.pick(groups.length > 0 ? this.#dice.pick(groups) : shops.cluster.hosts)

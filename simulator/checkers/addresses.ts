@@ -27,7 +27,8 @@ export class Addresses {
     const at = `${site.generation} ${site.appliedIndex}`
     if (this.#checkedAt.get(host) === at) return
     this.#checkedAt.set(host, at)
-    // A tombstone with a name does not free the address, because its VM was deleted by force and may still run.
+    // A VM's tombstone that includes its name does not free its network address, because that VM was deleted by force
+    // and may still run.
     for (const { name, vm } of site.state.tombstones ?? []) if (name === undefined) this.#buried.add(vm)
     for (const { addresses = [], id } of Object.values(site.state.vms))
       for (const held of addresses) this.#note(id, held)

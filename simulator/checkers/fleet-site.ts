@@ -11,8 +11,8 @@ import { Violation } from '../scenario.ts'
 export type Aspect = keyof typeof ASPECTS
 const ASPECTS = {
   memory: (vm?: SiteVm) => vm && agreedSpec(vm).memoryMiB,
-  // The guest is checked too, because without a leader the host acknowledges a stop and the log learns of it later
-  // (node/reconcile/wishes.ts).
+  // The power state is read from the guest as well as from the site's log, because without a leader the host
+  // acknowledges a stop and the log learns of it later (node/reconcile/wishes.ts).
   power: (vm: SiteVm | undefined, hosts: readonly SimHost[]) =>
     vm && (hosts.some(({ hypervisor }) => hypervisor.host.guests.has(vm.id)) ? vm.wanted : 'stopped'),
   presence: (vm?: SiteVm) => vm !== undefined,

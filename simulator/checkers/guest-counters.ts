@@ -11,7 +11,7 @@ export class GuestCounters {
   }
 
   /**
-   * Checks that no guest has a lower count than its VM had before.
+   * Checks that the counter that each simulated guest increments is not lower than it was before for the same VM.
    * @throws Violation
    */
   check(guests: Iterable<RunningGuest>): void {

@@ -19,8 +19,8 @@ export class Guests {
   readonly #counting = new GuestCounters()
   readonly #isAnew: (vm: string) => boolean
   /**
-   * The restores and takeovers whose guest has already been seen. Only a restore or a forced takeover may lower a
-   * count.
+   * The restores and takeovers whose guest has already been seen. Only a restore or a forced takeover may lower the
+   * counter that a simulated guest keeps incrementing.
    */
   readonly #restores = new Set<string>()
   #nextCountMs = 0

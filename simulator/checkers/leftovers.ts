@@ -1,11 +1,11 @@
 /**
- * Checks that finished moves have left nothing behind. Only the host with a VM's grant may have disks, a machine folder
- * or user data of that VM. Kept copies do not count.
+ * Checks that finished moves have left nothing behind. Only the host with a VM's grant (the right to run it) may have
+ * disks, a machine folder or user data of that VM. Disks that a host has archived after the VM left do not count.
  */
 import type { SimHost } from '../host.ts'
 import { Violation } from '../scenario.ts'
 
-/** @throws Violation if a host has data of a VM for which it has no grant. */
+/** @throws Violation if a host has data of a VM without the grant that entitles it to run that VM. */
 export function checkLeftovers(hosts: readonly SimHost[]): void {
   for (const { disks, hypervisor, node, terms, userData } of hosts) {
     if (node === undefined) continue

@@ -45,7 +45,7 @@ export class NoLostWrite<S> {
     }
   }
 
-  /** The number of subjects with an acknowledged write. */
+  /** Returns the number of subjects (the items that simulated clients write to) with an acknowledged write. */
   count(): number {
     return [...this.#subjects.values()].filter((attempts) => attempts.some((each) => each.acknowledged))
       .length

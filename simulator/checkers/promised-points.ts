@@ -17,7 +17,7 @@ import { Violation } from '../scenario.ts'
 type Promised = Map<string, { readonly holding: Holding; readonly sinceMs: number }>
 
 export class PromisedPoints {
-  /** Ids of points whose deletion an operator has asked for. */
+  /** The ids of the recovery points whose deletion an operator has asked for. */
   readonly deleted = new Set<string>()
   readonly #cluster: Cluster
   readonly #shortestMs: number

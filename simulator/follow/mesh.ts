@@ -104,7 +104,7 @@ export class Mesh {
     )
   }
 
-  /** The peers that lack entries. */
+  /** Lists the running peers that lack entries of the group's log. */
   behind(): string[] {
     return this.peers
       .filter(

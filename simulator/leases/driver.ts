@@ -27,8 +27,8 @@ type Guest = {
 }
 
 /**
- * A copy on a standby. The disk `open` receives the writes of `session`, and replaces the consistent disk `whole` when
- * the session is settled.
+ * A synchronous copy on a standby. The disk `open` receives the writes of `session`, and replaces the consistent disk
+ * `whole` once the standby knows that the session has caught up.
  */
 type Held = Copy & { whole: Disk; open: Disk; session: string | undefined }
 
@@ -44,7 +44,7 @@ export class Driver {
   /** The time that `unpair` takes, in addition to the latency of every call. */
   unpairMs = 0
   readonly #machine: Machine
-  /** The changed-block tracking for a copy, which covers all writes after write number `since`. */
+  /** The changed-block tracking for a synchronous copy. It covers all writes after write number `since`. */
   #tracks: { readonly copy: string; since: number } | undefined
   #changed: () => void = () => {}
   #sessions = 0
@@ -53,7 +53,10 @@ export class Driver {
     this.#machine = machine
   }
 
-  /** Returns whether the guest's lease has expired, even if the keeper has not frozen the guest yet. */
+  /**
+   * Returns whether the guest's lease has expired, even if its parent process (the keeper) has not frozen the guest
+   * yet.
+   */
   get isOverdue(): boolean {
     return this.#machine.site.world.nowMs >= (this.guest?.fenceMs ?? Infinity)
   }
@@ -83,7 +86,7 @@ export class Driver {
     if (this.copy !== undefined) this.copy.session = undefined
   }
 
-  /** Lets the running guest complete one write, unless its link to the copy blocks writes. */
+  /** Lets the running guest complete one write, unless its link to the synchronous copy blocks writes. */
   write(): void {
     const { disk, guest } = this
     const { truth, world } = this.#machine.site
@@ -190,8 +193,8 @@ export class Driver {
   }
 
   /**
-   * Sends the tracked blocks to the copy. The copy then equals the disk only if it had all writes from before the
-   * tracking began. Otherwise it is torn.
+   * Sends the tracked blocks to the synchronous copy. The copy then equals the disk only if it had all writes from
+   * before the tracking began. Otherwise it is inconsistent (torn).
    */
   #send({ last }: Disk, { id, open }: Held): void {
     const tracks = this.#tracks

@@ -15,7 +15,7 @@ type Fault = (machine: Machine, site: Site) => (() => void) | void
 const DAY_MS = 86_400_000
 /** The time for which messages queue up before the link is cut. It is longer than the interval between lease renewals. */
 const QUEUED_MS = 1_200
-/** The time by which a guest has given up on its lost copy and writes without it. */
+/** The time by which a guest has given up on the lost synchronous copy of its disks, and writes without it. */
 const COPY_LOST_MS = 4_000
 
 /**
@@ -118,7 +118,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     return () => end?.({ ok: true, value: undefined })
   },
   'VM restored'({ id, peer, promised }, { dice }) {
-    // This follows the steps of node/features/points/restore.ts.
+    // This simulated restore of the VM follows the steps of node/features/points/restore.ts.
     if (peer === undefined || peer.isStalled || peer.record.host !== id) return
     const isGivenUp = promised !== undefined && compareEpochs(promised, peer.record.epoch) >= 0
     if (isGivenUp && silentIn(peer.view.state).length > 0) return
@@ -132,7 +132,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
 export const force: Fault = ({ peer }, { truth }) => {
   if (peer === undefined || peer.isStalled) return
   if (!peer.host.isWaiting(VM.id)) return peer.standby.takeByForce(VM.id, () => {})
-  // The checker is told before the answer as well, because a crash of the peer may lose the answer.
+  // The invariant checker is told of the forced start before the peer's answer as well as after it, because a crash of
+  // the peer may lose the answer.
   truth.force()
   peer.host.force(VM.id, (outcome) => outcome.ok && truth.force())
 }

@@ -1,7 +1,7 @@
 /**
  * Runs the rules of node/features/failover/pairing/ alone, under faults (faults.ts) and checked after every event
  * (truth.ts). Each seed draws a few kinds of fault, so that those faults often coincide. After the faults the VM must
- * run and be armed again, or wait for an operator for a stated reason.
+ * run and be armed for automatic takeover again, or wait for an operator for a stated reason.
  */
 import { compareEpochs } from '../../protocols/epoch.ts'
 import { type Scenario, Violation } from '../scenario.ts'
@@ -11,7 +11,7 @@ import { VM } from './vm.ts'
 
 /**
  * The schedule of a run, in virtual ms. The last fault ends by `calm`. After that, the run ends as soon as the VM is
- * armed.
+ * armed for automatic takeover by its standby.
  */
 const AT = { faults: 5_000, lastFault: 55_000, calm: 85_000, end: 300_000 }
 const GAPS_MS = [200, 3_000, 12_000, 25_000]

@@ -95,7 +95,7 @@ export async function walk(terms: NightOptions): Promise<Night> {
     }
   }
   await Promise.all(threads.map(lane))
-  // Earlier failures that there was no time to repeat stay on the list.
+  // Seeds that failed in earlier nights stay on the list of failures if there was no time to run them again.
   night.faults.push(...again.map(({ fault }) => fault))
   return night
 }

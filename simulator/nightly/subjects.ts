@@ -1,6 +1,6 @@
 /**
- * The simulations of a nightly run: the chain, every scenario of whole peers, and the Raft cores under random faults
- * and in each scenario.
+ * The simulations of a nightly run: the `chain` scenario (a retail chain's sites), every scenario of whole peers, and
+ * the Raft cores under random faults and in each scenario.
  */
 import { type Thread, runHere } from '../batch.ts'
 import { CHAIN, printFinding } from '../chain/kind.ts'

@@ -9,7 +9,7 @@ type Row = MeshFile['events'][number]
 type Kind = PlannedEvent['kind']
 
 const KINDS = ['cut', 'power', 'restart', 'pull', 'move'] as const satisfies readonly Kind[]
-/** The most events in a plan. A person could not read more in a report. */
+/** The most events in the plan of a simulation. A person could not read more in a report. */
 const EVENTS_MAX = 2_048
 
 type Named = {

@@ -100,7 +100,7 @@ const mean = (values: readonly number[]): number =>
 /** A value for each pair of sites, in both directions the same. */
 class Pairs {
   readonly #size: number
-  /** The value of each pair, at the index `a * size + b`. */
+  /** The value of each pair of sites `a` and `b`, at the index `a * size + b`. */
   readonly #values: Float64Array
   /**
    * For each pair of sites, how specific the mesh.yaml entry is that set its value (a site is more specific than an

@@ -1,4 +1,4 @@
-/** How a plan protects its VMs: their rules, and the witnesses of sites. */
+/** How the plan of a simulation protects its VMs: their protection rules, and the witnesses of sites. */
 import { REPLICA_TARGETS_MAX } from '../../protocols/limits.ts'
 import { RPO_MS_MIN } from '../../node/vm/protection.ts'
 import { type Path, several, type Telling } from './faults.ts'

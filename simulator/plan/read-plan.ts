@@ -31,8 +31,8 @@ const CELLS_MAX = 400_000
 const FAULT = new Error('the plan has a fault')
 
 /**
- * Reads a plan from a file.
- * @param path The file's path, relative to `cwd`. Paths of tables are relative to the file's folder.
+ * Reads the plan of a simulated mesh (mesh.yaml) from a file.
+ * @param path The file's path, relative to `cwd`. Paths of the tables that it names are relative to the file's folder.
  */
 export function readPlan(path: string, cwd: string): Outcome<ReadPlan> {
   const files: { name: string; text: string }[] = []

@@ -137,7 +137,7 @@ function pairOf(
   const loss = lost === undefined || isEmpty(lost.text) ? undefined : parseShare(lost.text)
   if (lost !== undefined && loss !== undefined && 'why' in loss)
     telling.cellFault(table, lost, `${lost.text} ${loss.why}`)
-  // A zero counts as not measured, because half of a matrix is often filled with zeros.
+  // A round trip of zero counts as not measured, because half of a matrix of round trips is often filled with zeros.
   if ('why' in ms || ms.value === 0) return []
   return [
     { from, to, roundTripMs: ms.value, loss: loss !== undefined && 'value' in loss ? loss.value : undefined },

@@ -76,7 +76,7 @@ function drawn(group: Group, leader: Member, hosts: readonly Host[], dice: Rando
 
 function isSafe(group: Group, leader: Member, change: ConfigurationChange): boolean {
   const outcome = changed(leader.raft.configuration, change)
-  // An invalid change is safe to propose, because the core must refuse it.
+  // An invalid membership change is safe to propose, because the Raft core must refuse it.
   if ('refused' in outcome || outcome.configuration.voters.length > VOTERS_MAX) return true
   const next = outcome.configuration
   return hasQuorum(next, group.able) && hasQuorum({ ...next, votersOutgoing: [] }, group.able)

@@ -71,7 +71,7 @@ export class Client {
     this.#process = history.newProcess()
   }
 
-  /** Runs operations, with pauses, until it is stopped. */
+  /** Makes this simulated client run random operations, with pauses, until it is stopped. */
   start(): void {
     this.#timeline.after(this.#rates.thinkUs * -Math.log(1 - this.#dice()), () => {
       if (!this.stopped) this.ask(this.#drawn(), () => this.start())
@@ -134,7 +134,8 @@ export class Client {
       member,
       (to, answered) => {
         if (operation.kind === 'get') return to.read(operation.key, answered)
-        // The command acknowledges all earlier serials, because their operations were answered or given up.
+        // The command acknowledges all earlier serial numbers of the client's session, because their operations were
+        // answered or given up.
         const command = registers.command.encode(worded(operation))
         to.propose({ kind: 'do', session, serial, acknowledged: serial, command }, answered)
       },

@@ -136,7 +136,7 @@ export class RaftDisk {
     return place
   }
 
-  /** Removes one record. */
+  /** Simulates damage by removing one random record of the group's log from the disk. */
   cut(group: string): string | undefined {
     const { bytes } = this.#slot(group)
     const place = this.#dice.pick([...bytes.keys()])

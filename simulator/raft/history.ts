@@ -11,7 +11,7 @@ export type HistoryEvent = {
   readonly process: number
   readonly type: 'invoke' | 'ok' | 'fail' | 'info'
   readonly f: Operation['kind']
-  /** The group and the key in it. */
+  /** The Raft group, and the key in its state that the operation acts on. */
   readonly key: string
   /** The value that a put writes, the value that an answered get has read, or `[from, to]` for a cas. */
   readonly value: number | readonly [number, number] | null

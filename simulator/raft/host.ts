@@ -147,7 +147,7 @@ export class Host {
   #recount(): void {
     const { ticks } = this
     const { nowUs } = this.#timeline
-    // Keeps the elapsed part of a tick.
+    // The part of the current tick that has already elapsed is carried over to the new count.
     const restUs = ((nowUs - this.#countedAtUs) * this.#rate) % this.#tickUs
     this.#countedTicks = ticks
     this.#countedAtUs = nowUs - restUs / this.#rate

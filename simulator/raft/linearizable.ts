@@ -12,7 +12,7 @@ import type { Done } from './history.ts'
 /** A possible value of the register, with the pending operations that the search has linearized so far. */
 type World = { readonly value: number; readonly placed: ReadonlySet<Done> }
 
-/** The most candidate states that the search tracks. With more, it ends without a verdict. */
+/** The most candidate states that the linearizability search tracks. With more, it ends without a verdict. */
 const WORLDS_MAX = 4_096
 
 export type Verdict = 'ok' | 'violation' | 'unknown'
@@ -31,7 +31,7 @@ export function linearizable(operations: readonly Done[]): { verdict: Verdict; a
       { atUs: done.calledUs, isCall: true, done },
       ...(done.returnedUs < Infinity ? [{ atUs: done.returnedUs, isCall: false, done }] : []),
     ])
-    // A return and a call at the same instant overlap.
+    // At the same instant, calls are sorted before returns, so that the two operations count as overlapping.
     .sort((a, b) => a.atUs - b.atUs || Number(b.isCall) - Number(a.isCall))
   const open = new Set<Done>()
   let worlds: World[] = [{ value: 0, placed: new Set() }]

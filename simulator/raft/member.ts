@@ -76,7 +76,7 @@ export class Member {
   #raising: GroupFeatureLevel | undefined
   /** The number of messages received from other members since the term last changed. */
   heardInTerm = 0
-  /** The host's tick count up to which ticks have been reported to the core. */
+  /** The host's tick count up to which ticks have been reported to the Raft core. */
   toldTicks = 0
   readonly before: Before
   readonly asked = new Map<number, Waiting>()
@@ -141,7 +141,7 @@ export class Member {
     if (recovered !== undefined) this.durable.entries = [...recovered.entries]
   }
 
-  /** Starts the core, and performs its first effects. */
+  /** Starts the Raft core, and performs its first effects. */
   begin(): void {
     this.#timing = undefined
     this.#raising = new GroupFeatureLevel(raisedOf(this), this.version.known)
@@ -271,7 +271,7 @@ export class Member {
   }
 
   #ask(done: (answer: Answer) => void, key: string): number {
-    // Elapsed ticks are reported first, because they precede the request.
+    // Elapsed ticks are reported to the Raft core first, because they precede the request.
     this.#catchUp()
     const token = this.#token++
     this.asked.set(token, { done, committed: this.group.truth.committedTo, key })

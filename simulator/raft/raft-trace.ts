@@ -112,7 +112,8 @@ export class RaftTrace {
   #received(m: MemberView, message: Message): void {
     const name = SENT[message.kind]
     if (name === undefined || (message.kind === 'MsgSnap' && !message.last)) return
-    // An ignored message gets no line. Such a message has an older term, or asks for a vote while there is a leader.
+    // A message that Raft ignores gets no line in the trace. Such a message has an older term, or asks for a vote while
+    // there is a leader.
     if (message.term < m.before.term || m.raft.term < message.term) return
     this.#receive(m, name, this.#message(message))
   }

@@ -1,4 +1,4 @@
-/** Runs one setup of the simulated cores, and makes its report. */
+/** Runs one setup of the simulation of Raft cores, and makes its report. */
 import { Violation } from '../scenario.ts'
 import { FAULTS } from './faults.ts'
 import type { History } from './history.ts'

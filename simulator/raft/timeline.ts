@@ -41,7 +41,7 @@ export class Timeline {
     this.nowUs = Math.max(this.nowUs, untilUs)
   }
 
-  /** Adds the present event to the hash. */
+  /** Adds the present event to the hash over all events of the simulation. */
   mix(a: number, b = 0, c = 0): void {
     this.#low = Math.imul(this.#low ^ (this.nowUs | 0) ^ Math.imul(a, 0x85ebca6b), 0x01000193)
     this.#high = Math.imul(this.#high ^ Math.imul(b, 0xc2b2ae35) ^ c ^ (this.#low >>> 15), 0x27d4eb2f)

@@ -37,8 +37,8 @@ const FAULT_GAPS_MS = [2_000, 15_000, 35_000]
 const COMMAND_GAPS_MS = [8_000, 30_000]
 const LASTS_MS = [1_000, 5_000, 14_000, 20_000]
 /**
- * The intervals from which each host draws how often it merges a disk or a copy. A host that never merges keeps the
- * images that the other hosts discard.
+ * The intervals from which each host draws how often it merges the writes to a disk or a synchronous copy into its base
+ * file. A host that never merges keeps the images that the other hosts discard.
  */
 const MERGES_MS = [5_000, 5_000, 20_000, Infinity]
 /**
@@ -58,7 +58,7 @@ type Desk = {
   readonly hosts: readonly SimHost[]
   readonly dice: Random
   readonly moment: (name: string) => void
-  /** The time at which each VM was last forced, by the VM's id. */
+  /** The time at which an operator last forced each VM to run on its host or its standby, by the VM's id. */
   readonly forced: Map<string, number>
 }
 
@@ -271,11 +271,10 @@ function checks(desk: Desk): ScenarioResult {
 }
 
 /**
- * Checks that a host which has taken a VM over from its copy does not wait for images from another peer. The final
- * checks would miss such a wait, because the lost host returns later.
- *
- * @param since The result of the last call. @returns For each host and VM that waits for images, the time at which the
- * wait began.
+ * Checks that a host which has taken a VM over from its synchronous copy does not wait for images from another peer.
+ * The final checks would miss such a wait, because the lost host returns later.
+ * @param since The result of the last call.
+ * @returns For each host and VM that waits for images, the time at which the wait began.
  */
 function checkStandbys({ hosts, world }: Cluster, since: ReadonlyMap<string, number>): Map<string, number> {
   const waiting = new Map<string, number>()
@@ -316,7 +315,8 @@ function whyUnwell({ cluster, forced }: Desk, guests: Guests): string | undefine
 
 /**
  * Returns whether the hosts agree about a VM. All peers must have the same generation of the log and the same epoch of
- * the VM. Only the recorded host may have a grant, and it must agree with the log on whether the VM is armed.
+ * the VM. Only the recorded host may have a grant (a permission to run the VM), and it must agree with the log on
+ * whether the VM's automatic failover is armed.
  */
 function isAgreed({ hosts }: Cluster, vm: string): boolean {
   const generation = hosts[0]?.node?.context.agreement.site.generation

@@ -17,8 +17,8 @@ import { ACTIONS, crash, create, KIOSK, order, PROJECT, type Stage, type } from 
 const FAULTS_MS = 45_000
 const LOOK_MS = 250
 /**
- * The project's memory quota. Some revisions of the fleet fit only while the shop's own operators use no memory, and
- * some never fit.
+ * The project's memory quota. Some revisions of the fleet fit at a site only while that site's own operators use no
+ * memory, and some never fit.
  */
 const QUOTA_MIB = 180
 const UPDATE = { waves: [1, '100%'], deadline: '3s', bake: '1s' }
@@ -43,7 +43,7 @@ export const fleets: Scenario = {
   run(world, peers, moment) {
     const dice = world.random('fleets')
     const names = Array.from({ length: Math.max(2, peers - 3) }, (_, n) => `shop${n + 1}`)
-    // Only half of the seeds have a shop of three peers, because such a site doubles the cost of a seed.
+    // Only half of the seeds have a site of three peers, because such a site doubles the cost of a seed.
     const large = dice.chance(0.5) ? dice.pick(names) : ''
     const sites = ['office', ...names].map((name) => ({ name, peers: name === large ? 3 : 1 }))
     const cluster = new Cluster(world, { sites, memoryMiB: 4_096, images: new Map() })
@@ -135,8 +135,8 @@ function* courseOf(stage: Stage, shops: readonly FleetSite[]): Generator<string,
 }
 
 /**
- * Prunes one shop from the fleet after the faults. Pruning happens in a rollout's second wave, which seldom opens
- * during the faults.
+ * Prunes one site from the fleet after the faults, so that the site stops the fleet's VMs. Pruning happens in a
+ * rollout's second wave, which seldom opens during the faults.
  */
 function* pruneOne(stage: Stage, shops: readonly FleetSite[]): Generator<string> {
   const { dice, fleet, moment } = stage
@@ -167,7 +167,8 @@ function drawRelease({ dice }: Stage, sites: readonly string[]): Release {
   return {
     sites: sites.filter((site) => !prune.includes(site)),
     prune,
-    // Most revisions go to all shops at once, because under these faults a rollout seldom reaches its second wave.
+    // Most revisions go to all of the fleet's sites at once, because under this scenario's faults a rollout seldom
+    // reaches its second wave.
     update: dice.chance(0.6) ? AT_ONCE : UPDATE,
     count: dice.pick([1, 1, 2]),
     memoryMiB: dice.pick([32, 48, 80, 160]),

@@ -28,7 +28,7 @@ const AWAY_MS = [200, 1_500, 13_000]
 const POLL_MS = 20
 const KEEP_MS = 20_000
 const PROTECT = { every: '5s', keep: `${KEEP_MS / 1_000}s`, replicas: ['hill'], rpo: '15s' }
-/** The interval at which the guests' counts are sampled. */
+/** The interval at which the counters that the simulated guests keep incrementing are sampled. */
 const SAMPLE_MS = 250
 
 type Desk = {
@@ -36,7 +36,7 @@ type Desk = {
   readonly dice: Random
   readonly promised: PromisedPoints
   readonly moment: (name: string) => void
-  /** For each recovery point's id, the count that its guest had reached before the point was made. */
+  /** For each recovery point's id, the value that its simulated guest's counter had reached before the point was made. */
   readonly counted: Map<string, number>
 }
 
@@ -125,7 +125,8 @@ export const points: Scenario = {
     world.after(AT.commands, () => repeat(COMMAND_MS, () => dice.pick(COMMANDS)(desk, dice.pick(VMS))))
     world.after(AT.commands + FAULT_MS.least, () => repeat(FAULT_MS, strike))
     for (const host of cluster.hosts) noteCounts(desk, host)
-    // The check of counters is turned off, because a restored guest has a lower count than before.
+    // The check of the simulated guests' counters is turned off, because a restored guest has a lower count than
+    // before.
     const guests = new Guests(cluster, undefined, () => true)
     return {
       check() {
@@ -181,7 +182,7 @@ function holdingsOn({ node }: SimHost): Holding[] {
   return holdings?.vms().flatMap((vm) => holdings.of(vm)) ?? []
 }
 
-/** Returns the count of a VM's running guest, with the guest's epoch as `boot`. */
+/** Returns the counter that a VM's simulated guest increments while it runs, with the guest's ownership epoch as `boot`. */
 function guestOf({ cluster }: Desk, name: string): { count: number; boot: string } | undefined {
   for (const { hypervisor, node } of cluster.hosts) {
     const guest = hypervisor.runningGuests().find(({ vm }) => node?.context.vms.grantOf(vm)?.name === name)

@@ -31,8 +31,8 @@ const MISSES_MS = { least: 1_000, range: 4_000 }
 const OFF_MS = { least: 6_000, range: 4_000 }
 const BACK_MS = { least: 500, range: 8_000 }
 /**
- * The survivor's moves start at most `UNDER_WAY_MS` before it is cut off. Moves that hang after the recovery are
- * cancelled every `CANCELS_MS`.
+ * The moves of VMs off the surviving voter start at most `UNDER_WAY_MS` before it is cut off. Moves that hang after the
+ * group's recovery are cancelled every `CANCELS_MS`.
  */
 const UNDER_WAY_MS = 4_000
 const CANCELS_MS = 700
@@ -116,7 +116,8 @@ function* lose(stage: Stage, dice: Random): Routine {
   const { cluster, group, moment, operators } = stage
   const { world, network } = cluster
   yield* sleep(AT.cut)
-  // An election or a replacement of a voter may be in progress.
+  // The scenario waits until the group has all its voters, because an election or a replacement of a voter may be in
+  // progress.
   while (votersOfGroup(cluster, group).length < VOTERS) yield* sleep(500)
   const voters = votersOfGroup(cluster, group)
   const survivor = dice.pick(voters)
@@ -129,7 +130,7 @@ function* lose(stage: Stage, dice: Random): Routine {
   world.after(dice.below(UNDER_WAY_MS), () => cluster.cutOff(survivor, away))
   yield* sleep(UNDER_WAY_MS + dice.within(MISSES_MS))
   const at = ({ node }: SimHost): number => node?.context.agreement[group].appliedIndex ?? 0
-  // Voters that were added while the survivor was cut off are lost too.
+  // Voters that were added while the one surviving voter was cut off are lost too.
   others = [...new Set([...others, ...votersOfGroup(cluster, group)])].filter((host) => host !== survivor)
   if (others.some((host) => at(host) > at(survivor))) moment('a tail is lost')
   for (const host of others) host.cutPower()
@@ -220,8 +221,9 @@ function checks({ cluster, group, moment, operators }: Stage): ScenarioResult {
         const { id } = vm
         const host = cluster.host(vm.host)
         // A VM may stay off if the source of its move promised never to run it again, or gave it up because the
-        // destination had taken it, and every other record of the move is lost. That includes the grant of a
-        // destination that lost power. No peer can prove that the VM was not taken, so it waits for an operator.
+        // destination had taken it, and every other record of the move is lost. That includes the grant (the stored
+        // right to run the VM) of a destination that lost power. No peer can prove that the destination has not taken
+        // the VM, so it waits for an operator.
         const isHeld =
           cluster.hosts.some(({ node }) => node?.context.vms.promiseOf(id)?.m !== undefined) ||
           host.node?.context.vms.grantOf(id) === undefined

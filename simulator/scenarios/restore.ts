@@ -28,8 +28,8 @@ const DOWN_MS = 300
 const REFUSED_MS = { least: 1_000, range: 2_000 }
 const CANCELS_MS = 700
 /**
- * The share of restores in which the host fails right after it has offered a VM. The VM's destination then stalls until
- * about the time when the host returns.
+ * The share of restores in which the host fails right after it has offered a moving VM to its destination. The
+ * destination then stalls until about the time when the host returns.
  */
 const OFFERED_SHARE = 0.3
 const STALL_MS = { least: 1_500, range: 3_000 }
@@ -138,7 +138,7 @@ function turnBack(
   operators.evacuate(host)
   whenOffered(cluster, host, world.nowMs + OLD_MS.range, (destination) => {
     moment('with an offer that is still open')
-    // The destination stalls, so that it takes the VM at about the time when the source is back.
+    // The move's destination stalls, so that it becomes the VM's host at about the time when the source is back.
     destination.life.pause()
     world.after(dice.within(STALL_MS), () => destination.life.resume())
     world.after(OFFER_MS, strike)

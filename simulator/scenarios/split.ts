@@ -29,8 +29,8 @@ const AT = { images: 5_000, typing: 8_000, cut: 20_000 }
 /** The time between two commands of the operators. */
 const TYPED_MS = { least: 50, range: 700 }
 /**
- * The operators intervene `CUT_MS` after the cut. The network heals `APART_MS` later, and the clean-up starts after
- * another `AFTER_MS`.
+ * The operators intervene `CUT_MS` after the network is partitioned. The network heals `APART_MS` later, and the
+ * clean-up starts after another `AFTER_MS`.
  */
 const CUT_MS = { least: 500, range: 9_000 }
 const APART_MS = { least: 4_000, range: 20_000 }

@@ -15,7 +15,10 @@ type FaultWindow = {
   readonly untilMs: number
 }
 
-/** How long a struck voter is away: longer than an election, and short enough that it is back before the next strike. */
+/**
+ * How long a voter is away after a fault has hit it: longer than an election, and short enough that it is back before
+ * the next fault.
+ */
 const AWAY_MS = { least: 1_500, range: 2_500 }
 const EVERY_MS = { least: 2_500, range: 2_500 }
 /** How long a fault of the leader is delayed, so that it hits a move in progress. */
@@ -49,7 +52,7 @@ export const STRIKE_MOMENTS: readonly string[] = [
   'another voter leads the site',
 ]
 
-/** The numbers of VMs that are created in the voters' site, and that are deleted, during the strikes. */
+/** The numbers of VMs that are created in the voters' site, and that are deleted, while faults strike the Raft leaders. */
 const VMS = 4
 const DELETED = 3
 
@@ -89,8 +92,8 @@ export function strikeLeaders(
       if (strike(group, awayMs) && isBusy) moment('leader struck with a hand-over in the log')
       return
     }
-    // The strike follows this request closely, so it finds the request on its way to the leader, in the leader's log,
-    // or on its way to the other voters.
+    // The fault strikes the leader just after this request, so it finds the request on its way to the leader, in the
+    // leader's log, or on its way to the other voters.
     operators.toggleVm(site)
     yield* sleep(dice.below(60))
     if (strike(group, awayMs)) moment('leader struck while VMs are created and changed')

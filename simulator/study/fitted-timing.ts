@@ -14,7 +14,10 @@ import type { Links, Port } from '../links.ts'
 const SAMPLES = 512
 /** The simulated time between two evaluations of the timing. It exceeds the algorithm's longest pause between changes. */
 const LOOK_MS = 7_200_000
-/** The most evaluations of the timing. Several are needed, because each can at most halve the timeout. */
+/**
+ * The most evaluations of a Raft group's timing. Several are needed, because each can at most halve the election
+ * timeout.
+ */
 const LOOKS_MAX = 8
 
 /** Proposes fitted heartbeats and timeouts to the mesh's group, or to the groups of all sites. */

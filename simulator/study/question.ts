@@ -6,7 +6,7 @@ import type { Scene } from './scene.ts'
 
 /** The default number of runs. It is enough for a median, and to see rare but not very rare outcomes. */
 export const RUNS = 20
-/** The number of runs for questions that take minutes of virtual time. */
+/** The number of simulation runs for those questions of `godwit sim` that take minutes of virtual time. */
 export const LONG_RUNS = 4
 
 export type Question = Asked & {
@@ -20,11 +20,11 @@ export type Question = Asked & {
   readonly runs?: number
   /** Whether sites may have to elect a leader among their remaining peers. */
   readonly stopsLeadersOfSites?: true
-  /** The figures that the question measures, the most important first. */
+  /** The figures that this question of `godwit sim` measures, the most important first. */
   readonly measures: readonly MeasureKey[]
   /**
-   * Returns why the plan or target does not suit the question, or `undefined` if it does. It is called before anything
-   * is simulated.
+   * Returns why the plan of the simulated mesh, or the target, does not suit this question of `godwit sim`, or
+   * `undefined` if both do. It is called before anything is simulated.
    */
   refuses?(plan: MeshPlan, target: string | undefined): string | undefined
 }

@@ -2,7 +2,7 @@
 
 export type StudyResult = {
   readonly format: 1
-  /** The name of the question, such as 'backbone-cut'. */
+  /** The name of the question that `godwit sim` answered, such as 'backbone-cut'. */
   readonly question: string
   /** The question in words, such as 'What happens when the backbone fails?' */
   readonly title: string

@@ -88,8 +88,9 @@ export class Rollouts {
   }
 
   /**
-   * Publishes a revision with a single pilot site, and cuts the power of the mesh's leader as soon as the pilot's
-   * verdict is in the pilot's own log. Returns the time until the next wave opens.
+   * Publishes a fleet's revision with a single pilot site in the first wave, and cuts the power of the mesh's leader as
+   * soon as the pilot's own log says that the revision has passed there. Returns the time until the rollout's next wave
+   * opens.
    */
   publishAndKillLeader(): number | undefined {
     const scene = this.#scene

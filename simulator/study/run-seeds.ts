@@ -1,4 +1,7 @@
-/** Runs the seeds of a question on threads, and reports the progress. The run can be ended early. */
+/**
+ * Simulates a question of `godwit sim` with each of its seeds on threads, and reports the progress. The run can be
+ * ended early.
+ */
 import { performance } from 'node:perf_hooks'
 import { commit } from '../../node/base/commit.ts'
 import { Thread } from '../batch.ts'

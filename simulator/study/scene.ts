@@ -51,8 +51,8 @@ export function ruleOf({ protect }: PlannedVm): Protection | undefined {
 export type SceneVm = { readonly plan: PlannedVm; id: string | undefined; refused: string }
 
 /**
- * Returns the name that the site's operator would write into `raft.uplink`: the largest shared line without which the
- * site reaches no other site. Returns an empty string if there is no such line.
+ * Returns the name that the site's operator would write into `raft.uplink`: the largest shared uplink without which the
+ * site reaches no other site. Returns an empty string if there is no such uplink.
  */
 export const uplinkOf = ({ lines }: MeshPlan, site: string): string =>
   lines
@@ -188,8 +188,8 @@ export class Scene {
   }
 
   /**
-   * Waits until all synchronous copies and first replicas are complete. A VM that cannot be armed only needs its copy
-   * in sync.
+   * Waits until all synchronous copies and first replicas are complete. A VM that cannot be armed for automatic
+   * failover only needs its copy in sync.
    */
   #awaitProtection(): void {
     const vms = this.vms.filter(({ id, plan }) => id !== undefined && plan.protect !== undefined)

@@ -1,6 +1,6 @@
 /**
- * Runs one seed of a question: forms the mesh, runs the question, and checks the invariants. The answer is plain data,
- * so that a thread can send it back.
+ * Runs one seed of a `godwit sim` question: forms the mesh, runs the question, and checks the invariants. The answer is
+ * plain data, so that a thread can send it back.
  */
 import type { Kind, Range } from '../kind.ts'
 import type { MeshPlan } from '../plan/mesh-plan.ts'

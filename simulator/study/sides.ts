@@ -65,8 +65,8 @@ export function explainMajority(scene: Scene, notes: Notes, { seats, stops }: Ma
 }
 
 /**
- * Adds findings on the shared lines whose failure would stop the mesh, and a reminder that real peers need their line's
- * name in `raft.uplink`.
+ * Adds findings on the lines (uplinks that several sites share) whose failure would stop the mesh, and a reminder that
+ * real peers need their line's name in `raft.uplink`.
  */
 function explainLines({ plan, world }: Scene, notes: Notes, seats: readonly Seat[]): void {
   const stopping = plan.lines.filter(({ sites, alone }) => {

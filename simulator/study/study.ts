@@ -1,4 +1,4 @@
-/** Combines the answers of all seeds of a question into the result from which reports are made. */
+/** Combines the answers that all simulated seeds gave to a study's question into the result from which reports are made. */
 import { VERSION } from '../../node/base/version.ts'
 import { MEASURES } from './measures.ts'
 import { measuresOf, type Question } from './question.ts'

@@ -75,8 +75,8 @@ export class AccessLink {
   }
 
   /**
-   * Queues a part on the download direction, and returns when it will have been received. `atMs` is when its last byte
-   * would arrive without queueing.
+   * Queues a part of a chunk on the link's download direction, and returns when it will have been received. `atMs` is
+   * when its last byte would arrive without queueing.
    */
   #take(atMs: number, parts: number): number {
     this.#downFreeMs = Math.max(atMs, this.#downFreeMs + this.#ms.down / parts)

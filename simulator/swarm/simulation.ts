@@ -44,7 +44,7 @@ export type Result = {
 
 const LAN_MBIT = 1_000
 const LAN_DELAY_MS = 0.2
-/** A swarm that takes this many times its lower bound is considered stuck. */
+/** A swarm is considered stuck once it has run for this many times the lower bound on its download time. */
 const PATIENCE = 10
 const SOURCE = 'source'
 const nameOf = (at: number): string => `p${at}`

@@ -9,7 +9,10 @@
 import { HASH_BYTES } from '../images/merkle.ts'
 import { IdTable } from './id-table.ts'
 
-/** A pack's table of contents, held in a Buffer or in a part of a file. */
+/**
+ * The table of contents of a pack (a backup repository's object that holds many blobs), held in a Buffer or in a part
+ * of a file.
+ */
 export type Table = { readonly length: number; subarray(start: number, end: number): Buffer }
 
 /**

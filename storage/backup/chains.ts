@@ -23,8 +23,9 @@ export function linksOf({ blobs }: Index, row: number): Blob[] {
 }
 
 /**
- * The result of reading a row's chain of patches. If a blob is damaged, `chain` is `undefined` and `blob` is the
- * damaged blob. Otherwise `blob` is the row's own blob.
+ * The result of reading the chain (a whole chunk and the patches on top of it) for one row of a backup repository's
+ * index. If a blob is damaged, `chain` is `undefined` and `blob` is the damaged blob. Otherwise `blob` is the row's own
+ * blob.
  */
 type ReadChain = { readonly row: number; readonly blob: Blob; readonly chain: Chain | undefined }
 
@@ -81,8 +82,8 @@ export async function rebuild(id: string, chain: Chain, packs: boolean): Promise
 }
 
 /**
- * Copies the frames of these patch chains into one buffer that can be transferred to a worker. Posting the frames
- * directly would copy the whole underlying buffer of each.
+ * Copies the frames of these chains (each a base chunk with its patches) into one buffer that can be transferred to a
+ * worker. Posting the frames directly would copy the whole underlying buffer of each.
  */
 export function movable(chains: readonly Chain[]): { chains: Chain[]; transfer: ArrayBuffer[] } {
   const room = Buffer.allocUnsafeSlow(chains.flat().reduce((sum, { length }) => sum + length, 0))

@@ -105,8 +105,8 @@ class FileTable implements Table {
 }
 
 /**
- * Closes a file when the last of its tables is garbage-collected. It cannot be closed earlier, because jobs may keep
- * using an index after a sweep has replaced its objects.
+ * Closes a cached index file when the last of its tables is garbage-collected. It cannot be closed earlier, because
+ * jobs may keep using an index after a clean-up of the backup repository has replaced its objects.
  */
 const descriptors = new FinalizationRegistry<number>(closeSync)
 

@@ -24,15 +24,18 @@ export type LocalImages = {
    */
   begin(size: DiskSize, image: ImageId): Promise<number>
   set(draft: number, index: number, hashes: Uint8Array): Promise<void>
-  /** Stores the draft as a manifest, and resolves once the manifest and its chunks are synced. */
+  /**
+   * Stores the draft that `begin` started as an image's manifest, and resolves once the manifest and its chunks are
+   * synced.
+   */
   finish(draft: number): Promise<void>
-  /** Discards a draft. It does nothing after `finish` has stored the manifest. */
+  /** Discards an incomplete manifest. It does nothing after `finish` has stored the manifest. */
   drop(draft: number): Promise<void>
 }
 
 /**
  * Implements `LocalImages` on this peer's stores.
- * @param ended Signals that the child process has exited, which drops all its drafts.
+ * @param ended Signals that the backup repository's child process has exited, which drops all its unfinished manifests.
  */
 export function localImages({ chunks, manifests }: Stores, ended?: AbortSignal): LocalImages {
   const drafts = new Map<number, { readonly draft: ManifestDraft; readonly hold: Hold }>()

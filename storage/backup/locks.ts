@@ -38,7 +38,7 @@ const WAIT_MS = 6 * 3_600_000
 
 const LOCK = /^locks\/(write|sweep)-(\w+)-(\w+)-[0-9a-f]{32}$/
 
-/** Takes a lock for writing a backup, and waits until no sweep runs. */
+/** Takes a lock for writing a backup, and waits until no sweep (the deletion of the repository's unused data) runs. */
 export async function lockToWrite(
   objects: Objects,
   owner: Owner,
@@ -59,7 +59,10 @@ export async function lockToWrite(
   }
 }
 
-/** Takes the exclusive lock for a sweep. Returns `undefined` while a backup is being written, or another sweep runs. */
+/**
+ * Takes the exclusive lock for a sweep (garbage collection) of the backup repository. Returns `undefined` while a
+ * backup is being written, or another sweep runs.
+ */
 export async function lockToSweep(objects: Objects, owner: Owner): Promise<Lock | undefined> {
   const lock = await take(objects, 'sweep', owner)
   let isAlone = false
@@ -100,7 +103,10 @@ async function take(
     return { mine, rest: all.filter((each) => each !== mine) }
   }
 
-  /** Renews the lock under a new name. Rewriting the old name would hide that another host had deleted the lock. */
+  /**
+   * Renews this peer's lock on the backup repository by writing a lock object with a new name. Rewriting the old name
+   * would hide that another host had deleted the lock.
+   */
   async function renew(): Promise<void> {
     const next = await write()
     let unused = next

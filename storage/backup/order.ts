@@ -10,11 +10,17 @@ type Ordered = { readonly point: Point; readonly position?: number | undefined }
 export const inOrder = <T extends Ordered>(backups: readonly T[]): T[] =>
   withPositions(backups).map(({ backup }) => backup)
 
-/** Returns the position of a point that was captured after all the `earlier` backups were written. */
+/**
+ * Returns the position, in the order of backups, of a recovery point that was captured after all the `earlier` backups
+ * were written.
+ */
 export const positionAfter = (earlier: readonly Ordered[], { atMs }: Point): number =>
   Math.max(atMs, (withPositions(earlier).at(-1)?.position ?? 0) + 1)
 
-/** Sorts backups by position. A backup whose record has no position follows the previous recovery point of its VM. */
+/**
+ * Sorts backups by position, which is their time on a hybrid logical clock. A backup whose record has no position
+ * follows the previous recovery point of its VM.
+ */
 function withPositions<T extends Ordered>(backups: readonly T[]): { backup: T; position: number }[] {
   const previous = new Map<string, number>()
   return backups

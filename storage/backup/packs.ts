@@ -14,7 +14,10 @@ export type Reader = {
   readonly onChanged?: (blob: Blob) => void
 }
 
-/** The target size of a pack. Three packs are in memory while one is written, and a terabyte makes 131,072 objects. */
+/**
+ * The target size of a pack, an object of the backup repository that holds many blobs. Three packs are in memory while
+ * one is written, and a terabyte makes 131,072 objects.
+ */
 const PACK_BYTES = 8 * 1024 ** 2
 /** The most blobs in a pack. The limit is needed because a chunk that is nearly all zeros takes only 50 bytes. */
 const PACK_BLOBS = 8_192
@@ -29,7 +32,10 @@ const GAP_BYTES = 256 * 1024
 export const packName = (id: string): string => `packs/${id.slice(0, 2)}/${id}`
 export const suspectName = (id: string): string => `damaged/${id}`
 
-/** Returns the id of a patch's base, or `undefined` if the blob is not a patch. */
+/**
+ * Returns the id of the base chunk of a patch (a chunk stored as its differences from that base), or `undefined` if the
+ * blob is not a patch.
+ */
 export const baseIdOf = ({ blobs }: Index, { base }: Blob): Buffer | undefined =>
   base === undefined ? undefined : blobs.at(base).id
 
@@ -122,8 +128,8 @@ export class Packer {
   }
 
   /**
-   * Waits for the write in progress, and ignores its error. Call it after a failure, because nothing may be written
-   * once the lock is released.
+   * Waits for the pack file that is being written, and ignores its error. Call it after a failure, because nothing may
+   * be written once the lock on the backup repository is released.
    */
   settled(): Promise<void> {
     return this.#writing.catch(() => {})

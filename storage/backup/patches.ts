@@ -1,8 +1,8 @@
 /**
  * Decides how a new chunk is stored: as a patch against the chunk that the VM's last backup has at the same offset, or
  * whole.
- *
- * Invariant: a base is in the repository, and no pack of its chain is known to be damaged.
+ * Invariant: the chunk that a patch applies to is in the repository, and no pack file that is needed to rebuild that
+ * chunk is known to be damaged.
  */
 import { inWorker } from '../files/workers/pack-pool.ts'
 import { HASH_BYTES } from '../images/merkle.ts'
@@ -35,8 +35,8 @@ export type NewBlob = { readonly id: Buffer; readonly frame: Uint8Array; readonl
 export type BaseAt = (at: number) => number | undefined
 
 /**
- * Returns a function that finds, for each part of a new image, the patch bases in the previous image `earlier`. Where
- * `earlier` is damaged, chunks simply get no base.
+ * Returns a function that finds, for each part of a new image's manifest, the chunks of the previous image `earlier`
+ * against which the new chunks may be stored as patches. Where `earlier` is damaged, chunks simply get no such base.
  */
 export function basesIn(reader: Reader, earlier: StoredImage | undefined): (part: number) => Promise<BaseAt> {
   const { index } = reader
@@ -91,8 +91,8 @@ export async function blobsFor(
 }
 
 /**
- * Returns whether a patch is worth storing. All patches of a chain together must stay smaller than the whole chunk,
- * which bounds what a restore reads and a prune has to keep.
+ * Returns whether a chunk is worth storing as a patch against an earlier chunk. All patches that build on one another
+ * must together stay smaller than the whole chunk, which bounds what a restore reads and a prune has to keep.
  */
 function pays({ index }: Reader, row: number, patch: Uint8Array, wholeBytes: number): boolean {
   const [, ...earlier] = linksOf(index, row)

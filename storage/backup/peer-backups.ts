@@ -32,8 +32,8 @@ import type { PlaceTerms } from './place-work.ts'
  */
 const IDLE_MS = 30_000
 /**
- * A process is killed when its repository has not answered for this long. By then other hosts regard its locks as stale
- * (locks.ts).
+ * A backup repository's child process is killed when the repository has not answered for this long. By then other hosts
+ * regard the process's locks as stale (locks.ts).
  */
 const GIVE_UP_MS = 10 * 60_000
 /** The time that jobs get to release their locks when the peer stops. */

@@ -29,7 +29,10 @@ export type PlaceTerms = {
   readonly silentMs: number
 }
 
-/** The most attempts at a read that fails because concurrent sweeps move the blobs that it needs. */
+/**
+ * The most attempts at a read of the backup repository that fails because concurrent sweeps (garbage collections) move
+ * the blobs that it needs.
+ */
 const ATTEMPTS = 3
 
 export type PlaceWork = ReturnType<typeof placeWork>
@@ -87,8 +90,8 @@ export function placeWork(terms: PlaceTerms, local: LocalImages, silence: Silenc
 }
 
 /**
- * Runs `read` without a lock, so that a disk that is mounted read-only can be read. If `read` finds damage and a pack
- * was deleted meanwhile, it is retried with a fresh index.
+ * Runs `read` without locking the backup repository, so that a disk that is mounted read-only can be read. If `read`
+ * finds damage and a pack file of the repository was deleted meanwhile, it is retried with a fresh index.
  */
 async function unlocked<T>(
   repository: Repository,

@@ -79,8 +79,8 @@ export const drill = record({ point: text(26), atMs: count, why: text(1_000, 0) 
 export type Drill = Of<typeof drill>
 
 /**
- * The size limit of a decompressed record. A VM's spec and the ids of the manifest groups of the largest disks take
- * less.
+ * The size limit of a backup's decompressed record. A VM's spec and the ids of the manifest groups of the largest disks
+ * take less.
  */
 const RECORD_BYTES_MAX = 16 * 1024 ** 2
 export const RECORD = /^points\/[0-9a-z]{8}-[0-9A-Z]{26}\/[0-9A-Z]{26}$/
@@ -118,7 +118,10 @@ function parsedMarker(content: Buffer): Record<string, unknown> {
   }
 }
 
-/** Creates a repository by writing its marker. Without a `key` the repository is unencrypted. */
+/**
+ * Creates a backup repository by writing its marker file, which names its format and encryption. Without a `key` the
+ * repository is unencrypted.
+ */
 export async function createRepository(objects: Objects, key: string | undefined): Promise<void> {
   if ((await objects.list('points/')).some(({ name }) => RECORD.test(name)))
     throw damaged(objects.place, `it has backups, but no ${MARKER}`)
@@ -128,8 +131,8 @@ export async function createRepository(objects: Objects, key: string | undefined
 }
 
 /**
- * Opens a repository. `key` is `undefined` for an unencrypted repository. With a key, an unencrypted repository is
- * refused, because the marker is not authenticated and may have been replaced.
+ * Opens a backup repository. `key` is `undefined` for an unencrypted repository. With a key, an unencrypted repository
+ * is refused, because the marker file that states its encryption is not authenticated and may have been replaced.
  */
 export async function openRepository(objects: Objects, key: string | undefined): Promise<Repository> {
   const { place } = objects
@@ -153,9 +156,12 @@ export const writeBackup = (repository: Repository, made: Backup): Promise<void>
 export type Listing = {
   /** The backups, oldest first. */
   readonly backups: readonly Backup[]
-  /** Names of records that are damaged. */
+  /** The names of the backup records that are damaged. */
   readonly unreadable: readonly string[]
-  /** The ids of the points, if there are any, that are dated after their records were written by the repository's clock. */
+  /**
+   * The ids of the recovery points, if there are any, whose dates are later than the time at which, by the repository's
+   * clock, their records were written.
+   */
   readonly postdated?: readonly string[]
 }
 

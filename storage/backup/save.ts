@@ -132,7 +132,8 @@ export async function save(
           parts.push(await addChunks(all.subarray(at, at + PART_BYTES), chunkBytes, () => bases(number)))
         }
         await packBatches(0)
-        // The manifest parts of one group are stored next to each other in a pack, so that one request reads them.
+        // The parts of one group of the manifest's chunk hashes are stored next to each other in a pack of the backup
+        // repository, so that one request reads them.
         const ids: Buffer[] = []
         for (const each of parts) ids.push(await addNode(each))
         groups.push((await addNode(Buffer.concat(ids))).toString('hex'))

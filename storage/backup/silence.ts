@@ -20,7 +20,7 @@ export class SilenceWatch {
     setInterval(() => this.#tick(), silentMs / TICKS).unref()
   }
 
-  /** Wraps `objects` so that its requests are watched. */
+  /** Wraps a backup repository's object storage, so that requests that hang are noticed. */
   watch(objects: Objects): Objects {
     // The probe ignores errors, because an error also shows that the storage answers.
     const probe = (): Promise<unknown> =>

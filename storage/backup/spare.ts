@@ -1,6 +1,6 @@
 /**
- * Reserves disk space with a spare file in a repository's folder. A sweep has to copy before it can delete, so on a
- * full disk it deletes that file first.
+ * Reserves disk space with a spare file in a backup repository's folder. A sweep (the repository's garbage collection)
+ * has to copy before it can delete, so on a full disk it deletes that file first.
  */
 import { randomBytes } from 'node:crypto'
 import { GodwitError } from '../../protocols/errors.ts'
@@ -9,8 +9,9 @@ import { DISK_IS_FULL, isFolder, type Objects } from './objects.ts'
 const FOLDER = 'spare/'
 const SPARE = `${FOLDER}room`
 /**
- * The size of the spare file. Half a pack is enough, because a sweep begins with the pack that has the least live data,
- * and continues in the space that this frees.
+ * The size of the spare file that reserves disk space in a backup repository. Half a pack file is enough, because a
+ * sweep (garbage collection) begins with the pack that has the least live data, and continues in the space that this
+ * frees.
  */
 const SPARE_BYTES = 4 * 1024 ** 2
 
@@ -21,7 +22,8 @@ const SPARE_BYTES = 4 * 1024 ** 2
 export async function keepSpare(objects: Objects): Promise<void> {
   if (!isFolder(objects.place)) return
   try {
-    // The exact name is checked, because a peer that was killed while writing leaves a shorter file under another name.
+    // The file that reserves disk space is looked up by its exact name, because a peer that was killed while writing it
+    // leaves a shorter file under another name.
     const files = await objects.list(FOLDER)
     if (!files.some(({ name }) => name === SPARE)) await objects.put(SPARE, randomBytes(SPARE_BYTES))
   } catch (error) {
@@ -29,7 +31,10 @@ export async function keepSpare(objects: Objects): Promise<void> {
   }
 }
 
-/** Runs `work`. If it fails because the disk is full, deletes the spare file and runs `work` once more. */
+/**
+ * Runs `work`. If it fails because the disk is full, deletes the file that reserves space in the backup repository, and
+ * runs `work` once more.
+ */
 export async function usingSpare<T>(objects: Objects, work: () => Promise<T>): Promise<T> {
   try {
     return await work()

@@ -31,11 +31,12 @@ import { changed, idsIn, readParts, rowOf } from './trees.ts'
  * be.
  */
 const NEEDED_SHARE_MIN = 5 / 6
-/** The number of packs that are deleted after each check of the lock. */
+/** The number of pack files that are deleted after each check of this peer's lock on the backup repository. */
 const DELETE_BATCH = 64
 /**
- * The bounds on the bytes that are copied before their old packs are deleted. Within these bounds a sweep copies only
- * as much as it has freed so far, because the disk may have no other free space.
+ * The bounds on the bytes that a sweep (the garbage collection of a backup repository) copies before it deletes their
+ * old pack files. Within these bounds it copies only as much as it has freed so far, because the disk may have no other
+ * free space.
  */
 const COPY_BYTES = { min: 1024 ** 2, max: 256 * 1024 ** 2 }
 
@@ -108,8 +109,8 @@ async function sweepLocked(repository: Repository, lock: Lock, packer: Packer, t
 }
 
 /**
- * Replaces the index objects that are small, or have many unused entries. The remaining objects stay, so that other
- * hosts can keep them cached.
+ * Replaces the backup repository's index objects that are small, or have many unused entries. The remaining objects
+ * stay, so that other hosts can keep them cached.
  */
 async function renewIndex(
   repository: Repository,
@@ -138,7 +139,10 @@ const bytesOf = (all: readonly { bytes: number }[]): number => all.reduce((sum, 
  */
 const LEFT = /\/([0-9a-f]{32}|[0-9A-Z]{26})\.\d+-\d+\./
 
-/** Returns, for each row of the index, whether a backup needs its blob, if only as the base of a patch. */
+/**
+ * Returns, for each row of the backup repository's index, whether a backup needs that row's blob, if only as the base
+ * to which a patch applies.
+ */
 async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
   const { index } = reader
   const backups = await allBackups(reader)
@@ -152,7 +156,8 @@ async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
       for (const { id } of idsIn(part)) isNeeded[rowOf(reader, id)] = 1
     }
   }
-  // One pass from the last row to the first marks all bases, because a base has a lower row than its patches.
+  // One pass from the last row of the index to the first marks all base blobs of needed patches, because a base has a
+  // lower row than its patches.
   for (let row = isNeeded.length - 1; row >= 0; row--) {
     const base = isNeeded[row] === 1 ? index.blobs.at(row).base : undefined
     if (base !== undefined) isNeeded[base] = 1

@@ -50,8 +50,8 @@ export async function verify(
 }
 
 /**
- * Passes the row of each chunk of the backups to `visit`, and returns the faults. It continues after a fault, to find
- * every damaged pack.
+ * Calls `visit` for each chunk of the backups, with the chunk's row in the repository's index, and returns the faults.
+ * It continues after a fault, to find every damaged pack file.
  */
 async function walk(
   reader: Reader,
@@ -89,8 +89,8 @@ async function walk(
 }
 
 /**
- * Returns the needed rows, ordered so that each whole chunk is next to all patches that build on it, and is read only
- * once.
+ * Returns the needed rows of the backup repository's index, ordered so that each whole chunk is next to all patches
+ * that build on it, and is read only once.
  */
 function byFamily({ blobs }: Index, isNeeded: Uint8Array): Uint32Array {
   const roots = new Uint32Array(blobs.size)

@@ -10,7 +10,7 @@ import { entryCodec, type Link, linkIn } from './entries.ts'
 import { coreKeyOf, openCore } from './remote-core.ts'
 
 type Options = {
-  /** A core that is open already. */
+  /** The hypercore of one boot's journal that is open already. */
   readonly open?: { readonly boot: number; readonly core: Hypercore | undefined }
   /**
    * Returns the public key with which the peer signs the journal of a boot.
@@ -54,7 +54,8 @@ async function checkCore(
   let link: Link | undefined
   let last: Pick<BadEntry, 'atMs' | 'text'> = { atMs: 0, text: '' }
   for (let index = 0; index < core.length; index++) {
-    // An absent entry is no fault: old entries are dropped, and the end of a copy may not have arrived.
+    // An absent journal entry is no fault, because old entries are dropped, and the end of a journal's copy may not
+    // have arrived.
     if (!(await core.has(index))) continue
     try {
       const proof = await core.proof({
@@ -77,8 +78,8 @@ async function checkCore(
 }
 
 /**
- * Compares the previous boot's journal with the link that names it. Returns a failed check if that journal is missing,
- * truncated or different.
+ * Compares the previous boot's journal with `link`, the reference to it in the next boot's journal. Returns a failed
+ * check if the previous journal is missing, truncated or different.
  */
 function gapBetween(before: End, link: Link): JournalCheck | undefined {
   const bad = (boot: number, index: number, why: string): JournalCheck => ({
@@ -95,8 +96,8 @@ function gapBetween(before: End, link: Link): JournalCheck | undefined {
 }
 
 /**
- * Returns the hash of a core's Merkle tree, or `undefined` if the core is empty or is a copy whose last entry has not
- * arrived.
+ * Returns the hash of a hypercore's Merkle tree, or `undefined` if the hypercore is empty or is a copy whose last entry
+ * has not arrived.
  */
 export async function hashOf(core: Hypercore): Promise<string | undefined> {
   const { length } = core

@@ -25,7 +25,7 @@ import { entryCodec, linkIn } from './entries.ts'
 import { addPage, OtherHistory, type Page, pageCodec } from './pages.ts'
 import { coreKeyOf, openCore } from './remote-core.ts'
 
-/** The metadata that a journal copy stores with its core. */
+/** The metadata that a copy of another peer's journal stores with its hypercore. */
 const noteCodec = codec(
   'journal-copy',
   record({
@@ -57,7 +57,10 @@ export function openJournalCopies({
   keyOf,
   wallMs,
 }: Options): JournalCopies & { close(): Promise<void> } {
-  /** The queue that runs accesses one at a time, because a core's folder can be open only once. */
+  /**
+   * The queue that runs accesses to the journal copies one at a time, because a Hypercore's folder can be open only
+   * once.
+   */
   let queue: Promise<unknown> = Promise.resolve()
   const answer = <T>(done: Done<T>, run: () => Promise<T>): void => {
     const next = queue.then(run)
@@ -160,7 +163,7 @@ export function openJournalCopies({
   }
 }
 
-/** Lists the current and quarantined copies in the folder, without temporary files. */
+/** Lists the current and quarantined copies of other peers' journals in the folder, without temporary files. */
 const namesIn = async (folder: string): Promise<string[]> =>
   (await readdir(folder).catch(() => [])).filter((name) => /^\w+(-\d+)?$/.test(name))
 

@@ -6,7 +6,7 @@ import { exit } from '../../protocols/exit.ts'
 import { serveParent } from '../files/workers/child.ts'
 
 export type Method = Exclude<keyof Core, 'key' | 'length'>
-/** A call of a method on a core. If the core is not open in this process, it is opened first. */
+/** A call of a method on a hypercore. If the hypercore is not open in this process, it is opened first. */
 export type CoreCall = {
   readonly id: number
   readonly path: string
@@ -41,8 +41,8 @@ async function answer({ args, id, method, options, path }: CoreCall): Promise<Co
     opening.catch(() => cores.delete(id))
     const core = await opening
     const result: unknown = await Reflect.apply(core[method], core, args)
-    // The result of `verifyFullyRemote` refers to the core, and cannot be sent. It is not needed, because the method
-    // throws if a proof is wrong.
+    // The result of `verifyFullyRemote` refers to the hypercore object, and cannot be sent to the calling process. It
+    // is not needed, because the method throws if a proof is wrong.
     const isInternal = method === 'verifyFullyRemote'
     return { result: isInternal ? undefined : result, key: core.key, length: core.length }
   } catch (error) {

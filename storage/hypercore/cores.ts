@@ -23,7 +23,7 @@ export async function bootsIn(folder: string): Promise<number[]> {
     .sort((a, b) => a - b)
 }
 
-/** Opens a core, calls `run` with it, and closes the core afterwards. */
+/** Opens a hypercore of a journal, calls `run` with it, and closes it afterwards. */
 export async function withCore<T>(path: string, run: (core: Hypercore) => Promise<T>): Promise<T> {
   const core = await openCore(path)
   try {
@@ -50,8 +50,8 @@ type Search = {
 }
 
 /**
- * Returns up to `limit` recent entries that match the query, oldest first.
- * @param open The core that is open already, with its boot.
+ * Returns up to `limit` recent journal entries that match the query, oldest first.
+ * @param open The hypercore that is open already, with the number of the peer's start that it belongs to.
  */
 export async function newestIn(
   folder: string,
@@ -104,8 +104,8 @@ async function findNewest(core: Hypercore, search: Search): Promise<void> {
 }
 
 /**
- * Yields a core's entries, newest first. It reads ahead, because each read is a round trip to another process. An
- * unreadable entry throws only when it is reached.
+ * Yields the journal entries in a hypercore, newest first. It reads ahead, because each read is a round trip to another
+ * process. An unreadable entry throws only when it is reached.
  */
 async function* newestFirst(core: Hypercore): AsyncGenerator<JournalEntry | undefined> {
   for (let end = core.length; end > 0; end -= READ_AHEAD) {

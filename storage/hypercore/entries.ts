@@ -6,7 +6,7 @@ import { JOURNAL_TEXT_LENGTH_MAX, type JournalEntry } from '../journal.ts'
 
 const NAME_LENGTH_MAX = 128
 const PARAMS_MAX = 16
-/** The size limit of an entry. It allows for all texts at their longest, with 3 bytes for each character. */
+/** The size limit of a journal entry. It allows for all texts at their longest, with 3 bytes for each character. */
 export const ENTRY_BYTES_MAX = 16 * 1024
 
 const param: Shape<string | number> = (value, at) =>

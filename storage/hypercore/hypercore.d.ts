@@ -31,7 +31,7 @@ declare module 'hypercore' {
   }
   type CoreStorage = { close(): Promise<void> }
   export default class Hypercore {
-    /** Returns the key of a core whose only signer is `publicKey`. */
+    /** Returns the key of a hypercore whose only signer is `publicKey`. */
     static key(publicKey: Uint8Array): Buffer
     static defaultStorage(
       folder: string,
@@ -44,7 +44,7 @@ declare module 'hypercore' {
     append(blocks: Uint8Array[]): Promise<{ length: number }>
     get(index: number, options: { readonly wait: false }): Promise<Buffer | null>
     has(index: number): Promise<boolean>
-    /** Drops entries from `start` to before `end`. Their hashes stay. */
+    /** Drops the hypercore's entries from `start` to before `end`. Their hashes stay. */
     clear(start: number, end: number): Promise<unknown>
     treeHash(length: number): Promise<Buffer>
     /**
@@ -56,7 +56,7 @@ declare module 'hypercore' {
       readonly upgrade?: { readonly start: number; readonly length: number }
     }): Promise<HypercoreProof>
     applyProof(proof: HypercoreProof): Promise<boolean>
-    /** Checks a proof that begins at the start of the core. Changes nothing. */
+    /** Checks a Merkle proof that begins at the start of the hypercore. Changes nothing. */
     verifyFullyRemote(proof: HypercoreProof): Promise<unknown>
     setUserData(key: string, value: Buffer): Promise<void>
     getUserData(key: string): Promise<Buffer | null>

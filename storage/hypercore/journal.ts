@@ -30,7 +30,7 @@ import { makePage, pageCodec } from './pages.ts'
 import { openCore } from './remote-core.ts'
 
 export type HypercoreJournal = Journal & {
-  /** Writes all waiting entries and closes the core. Later entries are dropped. */
+  /** Writes all waiting journal entries and closes the hypercore. Later entries are dropped. */
   close(): Promise<void>
 }
 
@@ -43,14 +43,17 @@ export type Boot = {
 }
 
 /**
- * How long entries are collected before they are written. A crash of this process loses at most the entries of this
- * period.
+ * How long journal entries are collected before they are written. A crash of this process loses at most the entries of
+ * this period.
  */
 const BATCH_MS = 1_000
-/** The first batch of a boot is collected for `FIRST_BATCH_MS`, unless it reaches `FIRST_BATCH_ENTRIES` entries. */
+/**
+ * The first batch of journal entries after a boot is collected for `FIRST_BATCH_MS`, unless it reaches
+ * `FIRST_BATCH_ENTRIES` entries.
+ */
 const FIRST_BATCH_MS = 60_000
 const FIRST_BATCH_ENTRIES = 16
-/** The number of entries between two checks for expired entries, which typically is some hours of events. */
+/** The number of journal entries between two checks for expired entries, which typically is some hours of events. */
 const TRIM_ENTRIES = 256
 
 /** Returns the journal of one boot. Its files are opened only when they are first needed. */
@@ -59,12 +62,12 @@ export const openJournal = (boot: Boot): HypercoreJournal => new BootJournal(boo
 class BootJournal implements HypercoreJournal {
   readonly #boot: Boot
   #waiting: JournalEntry[] = []
-  /** The number of entries that were dropped since the last batch because the queue was full. */
+  /** The number of journal entries that were dropped since the last batch because the queue was full. */
   #dropped = 0
   #timer: NodeJS.Timeout | undefined
   #timerMs = 0
   #core: Hypercore | undefined
-  /** The index of the first entry that is kept, and the core's length at the last trim. */
+  /** The index of the first journal entry that is kept, and the Hypercore's length when old entries were last dropped. */
   #kept = { first: 0, length: 0 }
   #isOpened = false
   #closed = false
@@ -83,7 +86,7 @@ class BootJournal implements HypercoreJournal {
     }
     this.#waiting.push(truncate(entry))
     const first = !this.#isOpened && this.#waiting.length < FIRST_BATCH_ENTRIES
-    // After a failed write the next entry tries again: the disk may have space by then.
+    // After a failed write, the next journal entry schedules another write, because the disk may have space by then.
     this.#flushWithin(first ? FIRST_BATCH_MS : BATCH_MS)
   }
 

@@ -18,7 +18,10 @@ import { ENTRY_BYTES_MAX } from './entries.ts'
 
 const INDEX_MAX = 2 ** 40
 const DEPTH_MAX = 40
-/** The most entries in a page. With small entries, Merkle nodes make up half of a page. */
+/**
+ * The most journal entries in one page, the unit in which a journal is copied to another peer. With small entries,
+ * Merkle nodes make up half of a page.
+ */
 const PAGE_ENTRIES_MAX = 128
 
 const count = integer(0, INDEX_MAX)
@@ -29,13 +32,16 @@ const page = record({
   /** The public key of this boot's journal, signed by the peer. */
   publicKey: bytes(32, 32),
   signature: bytes(64, 64),
-  /** The proof that extends the copy's Merkle tree to the core's length. It is absent if the copy has that tree already. */
+  /**
+   * The proof that extends the Merkle tree of a journal's copy to the length of the original hypercore. It is absent if
+   * the copy has that tree already.
+   */
   tree: optional(
     record({
       start: count,
       length: count,
       nodes: list(node, 2 * DEPTH_MAX),
-      /** The signature of the tree, in hypercore's own encoding. */
+      /** The signature of the journal's Merkle tree, in hypercore's own encoding. */
       signature: bytes(128, 64),
     }),
   ),
@@ -59,10 +65,11 @@ export async function makePage(
   owner: Pick<Page, 'boot' | 'publicKey' | 'signature'>,
 ): Promise<Page | undefined> {
   const { length } = core
-  // The other peer's copy of the journal may even be ahead, if a power cut has removed the end of this core.
+  // The other peer's copy of the journal may even be ahead, if a power cut has removed the end of this peer's
+  // hypercore.
   if (next >= length) return undefined
   let first = Math.max(next, length - JOURNAL_COPY_ENTRIES_MAX)
-  // Old entries that the core has dropped are skipped.
+  // Old journal entries that hypercore has dropped are skipped.
   while (first < length && !(await core.has(first))) first++
   const tree = start < length ? await treePart(core, start) : undefined
   const entries: Page['entries'][number][] = []
@@ -88,7 +95,7 @@ async function treePart(core: Hypercore, start: number): Promise<NonNullable<Pag
   return { start, length, nodes: nodes.map(toNode), signature: plain(signature) }
 }
 
-/** The error for a peer that has signed a history that differs from the copy's. */
+/** The error for a peer that has signed a history of its journal that differs from the local copy of that journal. */
 export class OtherHistory extends Error {}
 
 /**

@@ -53,12 +53,13 @@ export async function openCore(
     close: async () => void (await (child?.isEnding ? child.exited : child?.calls.call('close', id))),
   }
   await core.ready()
-  // Reopening must not create the core, or a core whose folder was deleted meanwhile would silently start again empty.
+  // Reopening must not create the hypercore, or a hypercore whose folder was deleted meanwhile would silently start
+  // again empty.
   options = { ...first, createIfMissing: false }
   return core
 }
 
-/** Returns the key of a core whose only signer is `publicKey`. */
+/** Returns the key of a hypercore whose only signer is `publicKey`. */
 export const coreKeyOf = (publicKey: Uint8Array): Promise<Buffer> => call('key', publicKey)
 
 async function call<T>(method: string, params: unknown): Promise<T> {

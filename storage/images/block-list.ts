@@ -27,7 +27,10 @@ const LIST_SUM_AT = 44
 const HEAD_SUM_AT = 48
 export const LIST_HEAD_BYTES = 52
 
-/** Returns the file offset of a block's fingerprint. For the block after the last, it returns the offset of the sketch. */
+/**
+ * Returns the file offset of a block's fingerprint. For the block after the last, it returns the offset of the sketch,
+ * which is a sample of the fingerprints.
+ */
 export const placeOf = (block: number): number => LIST_HEAD_BYTES + block * FINGERPRINT_BYTES
 
 export function encodeListHead({ image, blocks, sum }: ListHead): Uint8Array {

@@ -1,8 +1,7 @@
 /**
- * Port: block lists of the images on this peer (block-list.ts), each with its sketch. Every implementation passes
- * test/contracts/block-lists.ts.
- *
- * A lost or damaged list does no harm: downloads transfer more until it is made again.
+ * Port: the lists of block fingerprints of the images on this peer (block-list.ts), each with its sketch, a sample by
+ * which similar images are found. Every implementation passes test/contracts/block-lists.ts. A lost or damaged list
+ * does no harm: downloads transfer more until it is made again.
  */
 import type { ImageId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -14,8 +13,8 @@ export type BlockLists = {
   /** Returns the images that have a block list, sorted. */
   list(): ImageId[]
   /**
-   * Returns an image's sketch, which is a sample of its fingerprints. Fails with NOT_FOUND, or with DATA_CORRUPT if the
-   * list has changed on disk. A damaged list is also removed.
+   * Returns an image's sketch, which is a sample from the list of its blocks' fingerprints. Fails with NOT_FOUND, or
+   * with DATA_CORRUPT if that list has changed on disk. A damaged list is also removed.
    */
   sketch(image: ImageId, done: Done<Sketch>): void
   /** Returns the fingerprints of `count` blocks from `first` on, or fewer at the disk's end. Fails as `sketch` does. */
@@ -25,14 +24,20 @@ export type BlockLists = {
   remove(image: ImageId, done: Done<void>): void
 }
 
-/** A block list that is being written. Its owner must call `finish` or `drop`. A crash also drops the draft. */
+/**
+ * The draft of an image's list of block fingerprints, while it is being written. Its owner must call `finish` or
+ * `drop`. A crash also drops the draft.
+ */
 export type ListDraft = {
   /**
    * Sets the fingerprints of all blocks of chunk `index`. Chunks may be set in any order, and chunks that are not set
    * are zeros.
    */
   set(index: number, fingerprints: Uint8Array): void
-  /** Stores the list, replacing any earlier list of the image, and calls `done` when it is on disk. */
+  /**
+   * Stores the list of block fingerprints, replacing any earlier list of the image, and calls `done` when it is on
+   * disk.
+   */
   finish(of: Pick<Manifest, 'image' | 'bytes'>, done: Done<void>): void
   drop(): void
 }

@@ -59,7 +59,10 @@ function differentIn(page: Buffer, other: Buffer): number[] {
   return different
 }
 
-/** Returns the first four bytes of each Merkle leaf of a group. Throws as `Hashes.part` does. */
+/**
+ * Returns the first four bytes of each Merkle leaf in one group of a manifest's chunk hashes. Throws as `Hashes.part`
+ * does.
+ */
 export function leafSums({ hashes }: Manifest, group: number): Buffer {
   const leaves = hashes.leaves(group)
   const sums = Buffer.alloc((leaves.length / HASH_BYTES) * SUM_BYTES)

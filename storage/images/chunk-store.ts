@@ -44,8 +44,8 @@ export type ChunkStore = {
   put(packed: readonly Packed[], done: Done<void>): void
   /**
    * Makes all earlier writes survive a power cut. Fails if some of them were lost, in which case the store no longer
-   * has those chunks. With `hold` it also fails if another call has noticed a loss since the hold was taken. The work
-   * that was done under the hold must then be repeated.
+   * has those chunks. With `hold` (a protection of chunks from garbage collection) it also fails if another call has
+   * noticed a loss since the hold was taken. The work that was done under the hold must then be repeated.
    */
   sync(done: Done<void>, hold?: Hold): void
   /**
@@ -66,8 +66,8 @@ export type ChunkStore = {
    */
   damaged?(done: Done<Damaged>): void
   /**
-   * Returns the base on which the caller may make a new chunk's patch itself. Unlike passing `like` in `Packed`, this
-   * saves compressing the whole chunk. Call it while a `hold` protects the base from garbage collection.
+   * Returns the base chunk against which the caller may encode a new chunk as a patch itself. Unlike passing `like` in
+   * `Packed`, this saves compressing the whole chunk. Call it while a `hold` protects the base from garbage collection.
    */
   baseOf?(like: ChunkId, done: Done<NewBase | undefined>): void
   /**
@@ -102,7 +102,7 @@ export type Packed = {
 }
 
 export type NewBase = PatchBase & {
-  /** The largest size that a patch on this base may have. */
+  /** The largest size that a patch (a chunk stored as its differences from this base chunk) may have. */
   readonly bytesMax: number
   readonly link: { readonly base: ChunkId; readonly wholeBytes: number }
 }
@@ -202,8 +202,8 @@ export type ManifestStore = {
    */
   shareWhile(isAllowed: () => boolean): void
   /**
-   * Starts or resumes receiving the manifest with this Merkle tree. Groups from an earlier attempt are kept, even
-   * across restarts. The caller verifies new groups.
+   * Starts or resumes receiving the manifest with this Merkle tree. Groups of chunk hashes from an earlier attempt are
+   * kept, even across restarts. The caller verifies new groups.
    */
   receive(tree: Tree, done: Done<IncompleteManifest>): void
   /** Returns the Merkle tree of a partly received manifest of the image, if there is one. */
@@ -211,8 +211,8 @@ export type ManifestStore = {
 }
 
 /**
- * A partly received manifest. `missing` lists the groups that have not arrived. The draft's `drop` keeps the received
- * groups for the next attempt.
+ * A partly received manifest. `missing` lists the groups of chunk hashes that have not arrived. The draft's `drop`
+ * keeps the received groups for the next attempt.
  */
 export type IncompleteManifest = { readonly draft: ManifestDraft; readonly missing: readonly number[] }
 

@@ -31,7 +31,10 @@ export class ChunksInUse {
    */
   readonly #openHolds = new Map<number, number>()
   readonly #used = new Map<number, ChunkNames>()
-  /** The holds that were open when the disk lost chunks, and that may therefore have used a lost chunk. */
+  /**
+   * The holds (guards against garbage collection) that were open when the disk lost chunks, and whose operations may
+   * therefore have used a lost chunk.
+   */
   readonly #losses = new WeakMap<Hold, Loss>()
   readonly #holds = new Set<Hold>()
 
@@ -51,12 +54,18 @@ export class ChunksInUse {
     return hold
   }
 
-  /** Records for every open hold that the disk has lost chunks, because any hold may have used them. */
+  /**
+   * Records for every open hold (an operation's guard against garbage collection) that the disk has lost chunks,
+   * because any of those operations may have used them.
+   */
   reportLoss(why: unknown): void {
     for (const hold of this.#holds) this.#losses.set(hold, { why })
   }
 
-  /** Returns the loss of chunks that happened while the hold was open, if any. */
+  /**
+   * Returns the loss of chunks, if any, that happened while the hold (which protects chunks in use from garbage
+   * collection) was open.
+   */
   lossOf(hold: Hold): Loss | undefined {
     return this.#losses.get(hold)
   }
@@ -77,7 +86,7 @@ export class ChunksInUse {
     return false
   }
 
-  /** Starts a new epoch for a collection. Call it before the collection marks anything. */
+  /** Starts a new epoch for a garbage collection of chunks. Call it before the collection marks any chunk as live. */
   startCollection(): void {
     this.#epoch++
     this.#collections++

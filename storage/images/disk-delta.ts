@@ -22,15 +22,18 @@ export const DELTA_HEADER_BYTES = 20
 const ENTRY_BYTES = 8
 const ZEROS = 2 ** 31
 /**
- * The longest extent in one table entry. A longer extent is split, because its block count would reach the bit that
- * marks zeros.
+ * The longest extent in one entry of a disk delta's table. A longer extent is split, because its block count would
+ * reach the bit that marks zeros.
  */
 const EXTENT_BYTES_MAX = 2 ** 30 * BLOCK_BYTES
 
-/** A part of the disk that a delta has. Its data is at `offset` in the delta with the number `delta`; a piece without `offset` is zeros. */
+/**
+ * A part of a disk that is stored in a delta (the blocks that changed since an earlier state). Its data is at `offset`
+ * in the delta with the number `delta`; a piece without `offset` is zeros.
+ */
 export type Piece = Extent & { readonly delta: number; readonly offset: number | undefined }
 
-/** `head` is the header and the table. `bytes` is the size of the whole delta. */
+/** `head` is the delta's header and its table of changed extents. `bytes` is the size of the whole delta. */
 export type DeltaLayout = { readonly head: Buffer; readonly pieces: Piece[]; readonly bytes: number }
 
 /**
@@ -95,7 +98,10 @@ export function parseDelta(head: Buffer, diskBytes: number, delta: number): Omit
   return { pieces, bytes }
 }
 
-/** Returns the pieces of both lists, without the parts of `older` that `newer` covers. All three lists are ascending. */
+/**
+ * Returns the disk extents of `older` and `newer`, without the parts of `older` that `newer` covers. Both inputs and
+ * the result are in ascending order.
+ */
 export function overlaid(older: readonly Piece[], newer: readonly Piece[]): Piece[] {
   const all: Piece[] = []
   let next = 0

@@ -3,21 +3,27 @@ import type { BlockLists, ListDraft } from './block-lists.ts'
 import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES } from './fingerprint.ts'
 import { chunkCount, chunkLength, type Manifest, nextReadable, readableChunkAt } from './manifest.ts'
 
-/** The fingerprints of this many chunks are copied at once, which is about 200 KiB of a list. */
+/**
+ * The block fingerprints of this many chunks are copied at once, which is about 200 KiB of an image's list of
+ * fingerprints.
+ */
 const COPIED_CHUNKS = 512
 
 type ListCopy = {
   readonly listed: Manifest
   readonly manifest: Manifest
   readonly draft: ListDraft
-  /** The copy calls `pause` between two parts, so that other work can run, and continues when `pause` calls `resume`. */
+  /**
+   * The copying of block fingerprints calls `pause` between two parts of their list, so that other work can run, and
+   * continues when `pause` calls `resume`.
+   */
   readonly pause: (resume: () => void) => void
   readonly onCopied?: (index: number) => void
 }
 
 /**
- * Copies the fingerprints of the chunks that both images have at the same offset. `done` gets false if the list could
- * not be read to its end.
+ * Copies, from one image's block list into the draft of another image's, the block fingerprints of the chunks that both
+ * images have at the same offset. `done` gets false if the list could not be read to its end.
  */
 export function copySharedChunks(
   lists: Pick<BlockLists, 'read'>,

@@ -78,7 +78,7 @@ export class RunsDecoder {
   readonly #take: Take
   #rest: Buffer = Buffer.alloc(0)
   #chunk = 0
-  /** The number of chunks with content that remain in the current run. */
+  /** The number of chunks with content that remain in the current run of the manifest's run-length encoding. */
   #left = 0
 
   constructor(chunks: number, take: Take) {
@@ -114,7 +114,8 @@ export class RunsDecoder {
     this.#chunk += zeros
     this.#left = content
     const ends = this.#chunk === this.#chunks
-    // Only the last run may end in zeros, only the first may start with content, and none is empty.
+    // A run in an encoded manifest is some chunks of zeros, followed by some with content. Only the last run may end in
+    // zeros, only the first may start with content, and none is empty.
     const fits =
       this.#chunk + content <= this.#chunks && (content > 0 || ends) && (zeros > 0 || (first && content > 0))
     if (!fits) refuse('its runs do not fit')
@@ -144,8 +145,8 @@ export function decodeHead(bytes: Buffer): DiskSize {
 // Groups -----------------------------------------------------------------------------------------------------------
 
 /**
- * Encodes the hashes of one group as runs, and returns the total size and the encoded pieces. Throws as `Hashes.part`
- * does.
+ * Encodes one group of a manifest's chunk hashes as runs, and returns the total size and the encoded pieces. Throws as
+ * `Hashes.part` does.
  */
 export function encodeGroup(
   manifest: Manifest,

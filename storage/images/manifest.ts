@@ -46,8 +46,8 @@ export type Hashes = {
    */
   part(part: number): Buffer
   /**
-   * Returns the Merkle leaves of a group's parts, 32 bytes each. The buffer's lifetime and the errors are the same as
-   * for `part`.
+   * Returns the Merkle leaves of the parts in one group of the manifest's chunk hashes, 32 bytes each. The buffer's
+   * lifetime and the errors are the same as for `part`.
    */
   leaves(group: number): Buffer
 }
@@ -147,7 +147,10 @@ export function* partsOf(manifest: Manifest): Generator<Buffer> {
       : hashes.part(part)
 }
 
-/** The groups and parts that a scan of several manifests has finished, each identified by the first half of its digest. */
+/**
+ * The parts of manifests, and the groups of such parts, that a scan of several manifests has finished. Each is
+ * identified by the first half of its hash.
+ */
 export type Seen = Set<string>
 
 /**
@@ -160,8 +163,8 @@ export function* unseenPartsOf({ hashes }: Manifest, seen: Seen): Generator<Buff
       digests.toString('latin1', at * HASH_BYTES, (at + 0.5) * HASH_BYTES),
     )
   for (const [group, top] of keysOf(Buffer.from(hashes.tops)).entries()) {
-    // A group's top node is added to `seen` only after its parts, because in a group with one part it equals that
-    // part's leaf.
+    // The top Merkle node of a group of hashes is added to `seen` only after the group's parts, because in a group with
+    // one part it equals that part's leaf.
     if (seen.has(top)) continue
     for (const [at, leaf] of keysOf(hashes.leaves(group)).entries()) {
       if (seen.has(leaf)) continue
@@ -172,7 +175,7 @@ export function* unseenPartsOf({ hashes }: Manifest, seen: Seen): Generator<Buff
   }
 }
 
-/** Returns a copy of the hashes of one group. Throws as `Hashes.part` does. */
+/** Returns a copy of one group of the manifest's chunk hashes. Throws as `Hashes.part` does. */
 export function groupOf(manifest: Manifest, group: number): Buffer {
   const first = (group * GROUP_CHUNKS) / PART_CHUNKS
   const end = Math.min(partCount(manifest), first + GROUP_CHUNKS / PART_CHUNKS)

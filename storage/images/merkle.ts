@@ -48,22 +48,25 @@ export type DiskSize = {
 /** The upper part of an image's Merkle tree, with which any group of its hashes can be verified. */
 export type Tree = DiskSize & {
   readonly image: ImageId
-  /** The top node of each group, 32 bytes each. */
+  /** The top Merkle node of each group of chunk hashes, 32 bytes each. */
   readonly tops: Uint8Array
 }
 
 export const chunkCount = ({ bytes, chunkBytes }: DiskSize): number => Math.ceil(bytes / chunkBytes)
 export const partCount = (size: DiskSize): number => Math.ceil(chunkCount(size) / PART_CHUNKS)
 export const groupCount = (size: DiskSize): number => Math.ceil(chunkCount(size) / GROUP_CHUNKS)
-/** Returns the number of chunks in group `group`. */
+/** Returns the number of chunks in the manifest's group of hashes with the index `group`. */
 export const groupChunks = (size: DiskSize, group: number): number =>
   Math.min(GROUP_CHUNKS, chunkCount(size) - group * GROUP_CHUNKS)
 
-/** Returns the number of chunks in part `part`. */
+/**
+ * Returns the number of chunks in a part of an image's manifest. A part is the run of chunk hashes under one Merkle
+ * leaf.
+ */
 export const partChunks = (size: DiskSize, part: number): number =>
   Math.min(PART_CHUNKS, chunkCount(size) - part * PART_CHUNKS)
 
-/** Returns the leaves of a group that has only zeros, without hashing 2 MiB. */
+/** Returns the Merkle leaves of a manifest's group of chunk hashes that has only zeros, without hashing 2 MiB. */
 export function zeroLeaves(size: DiskSize, group: number): Buffer {
   const parts = Math.ceil(groupChunks(size, group) / PART_CHUNKS)
   const leaves = Buffer.alloc(parts * HASH_BYTES, leafOf(ZERO_PART))
@@ -87,7 +90,7 @@ export function leafOf(part: Uint8Array): Uint8Array {
 /** The reused buffer for a leaf's input. Otherwise a terabyte would allocate 16,384 buffers of 8 KiB outside the heap. */
 const LEAF = Buffer.alloc(1 + PART_BYTES)
 
-/** Returns the concatenated leaves over a group's hashes. */
+/** Returns the concatenated Merkle leaves over one group of an image's chunk hashes. */
 export function leavesOf(hashes: Uint8Array): Buffer {
   const leaves: Uint8Array[] = []
   for (let at = 0; at < hashes.length; at += PART_BYTES)
@@ -122,11 +125,11 @@ export function imageOf({ bytes, chunkBytes }: DiskSize, tops: Uint8Array): Imag
   return Buffer.from(digest(2, head, nodeOver(tops))).toString('hex')
 }
 
-/** Returns whether a tree matches its image id. The caller must have checked the tree's size. */
+/** Returns whether a manifest's Merkle tree matches its image id. The caller must have checked the tree's size. */
 export const isTree = (tree: Tree): boolean =>
   tree.tops.length === groupCount(tree) * HASH_BYTES && imageOf(tree, tree.tops) === tree.image
 
-/** Returns whether these hashes match the group's top node in the tree. */
+/** Returns whether the chunk hashes of one group of a manifest match that group's top node in the image's Merkle tree. */
 export function isGroup({ tops }: Tree, group: number, hashes: Uint8Array): boolean {
   const top = tops.subarray(group * HASH_BYTES, (group + 1) * HASH_BYTES)
   return Buffer.compare(top, nodeOver(leavesOf(hashes))) === 0

@@ -108,7 +108,10 @@ export function differingRuns(before: Buffer, after: Buffer): ChangedExtent[] {
   return runs
 }
 
-/** Applies a chain's patches, and returns the resulting content. Returns `undefined` unless the content matches `id`. */
+/**
+ * Rebuilds a chunk from `chain`, which is a whole chunk followed by the patches to apply to it. Returns `undefined`
+ * unless the resulting content matches `id`.
+ */
 export function rebuilt(id: ChunkId, chain: Chain): Uint8Array | undefined {
   const content = applied(chain)
   return content && chunkIdOf(content) === id ? content : undefined

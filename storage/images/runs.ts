@@ -16,7 +16,7 @@ export function isZeroHash(hashes: Buffer, at: number): boolean {
   return isZeros(hashes, at, at + HASH_BYTES)
 }
 
-/** Counts runs from hashes that arrive in order. */
+/** Counts an image's runs of consecutive zero chunks and of chunks with content, from chunk hashes that arrive in order. */
 export class RunCount implements Runs {
   runs = 0
   content = 0
@@ -32,7 +32,7 @@ export class RunCount implements Runs {
   add(hashes: Buffer): void {
     for (let at = 0; at < hashes.length; at += HASH_BYTES) {
       const zeros = isZeroHash(hashes, at)
-      // Every run except the first starts with zeros.
+      // A run is a series of zero chunks followed by chunks with content. Only the first run may start without zeros.
       if (this.#chunks === 0 || (zeros && !this.#zeros)) this.runs++
       if (!zeros) this.content++
       this.#zeros = zeros

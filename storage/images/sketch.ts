@@ -19,8 +19,8 @@ export type Sketch = {
 }
 
 /**
- * The densest sampling, with 1,024 samples per GiB. Another image that has a hundredth of that GiB shares about ten
- * samples.
+ * The densest sampling of an image's block fingerprints, with 1,024 samples per GiB. Another image that has a hundredth
+ * of that GiB shares about ten samples.
  */
 const SHIFT_MIN = 8
 const SHIFT_MAX = 40
@@ -30,7 +30,10 @@ const SHIFT_MAX = 40
  */
 const SHARE_MIN = 0.01
 
-/** Makes a sketch from a list of fingerprints, read in parts or at once. Skips blocks of zeros. */
+/**
+ * Makes a sketch (a sample of an image's block fingerprints) from the list of fingerprints, read in parts or at once.
+ * Skips blocks of zeros.
+ */
 export class SketchBuilder {
   #shift = SHIFT_MIN
   #kept = new Set<number>()
@@ -86,7 +89,7 @@ export function chooseBases(
   return bases
 }
 
-/** Returns how many fingerprints of `left` are in `sketch`. */
+/** Returns how many fingerprints of `left` are in `sketch`, which is a sample of an image's block fingerprints. */
 function countShared(left: ReadonlySet<number>, sketch: Sketch): number {
   let count = 0
   for (const fingerprint of sketch.fingerprints) if (left.has(fingerprint)) count++
@@ -102,7 +105,7 @@ export function encodeSketch({ shift, fingerprints }: Sketch): Uint8Array {
 }
 
 /**
- * Decodes and validates a sketch.
+ * Decodes and validates a sketch, a sample of an image's block fingerprints.
  * @throws GodwitError FRAME_INVALID, and no other error, whatever the bytes are.
  */
 export function decodeSketch(encoded: Uint8Array): Sketch {

@@ -9,7 +9,7 @@ import type { HistoryStore } from '../history-store.ts'
 import { openDatabase } from './database.ts'
 
 export type LevelHistory = HistoryStore & {
-  /** The reason why the previous history was quarantined, if it was. */
+  /** The reason why the host's previous load history was quarantined, if it was. */
   readonly damaged: string | undefined
   close(): Promise<void>
 }

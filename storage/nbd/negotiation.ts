@@ -57,7 +57,10 @@ export type AgreedTerms = {
  * take less than 64.
  */
 const ANSWER_BYTES_MAX = 4_096 + 64
-/** The most replies to one option, which bounds the unrequested infos and contexts that a server may send. */
+/**
+ * The most replies to one option of the NBD handshake, which bounds the unrequested info replies and metadata contexts
+ * that a server may send.
+ */
 const ANSWERS_MAX = 64
 /** The size of a READ that every server must accept. */
 const READ_BYTES_MAX = 32 * 1024 * 1024

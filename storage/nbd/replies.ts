@@ -196,7 +196,7 @@ function* status(transmission: Transmission, pending: Pending, length: number): 
   let reported = 0
   for (let byte = 4; byte < length; byte += 8) {
     const run = { length: payload.readUInt32BE(byte), flags: payload.readUInt32BE(byte + 4) }
-    // Only the last run may extend beyond the request.
+    // Only the last extent in a block status reply may extend beyond the requested range.
     if (run.length === 0 || reported >= request.length) throw nbdFault(at, 'a status outside of the request')
     runs.push({ ...run, length: Math.min(run.length, request.length - reported) })
     reported += run.length

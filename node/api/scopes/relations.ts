@@ -1,4 +1,7 @@
-/** Relations by which a peer of another site needs neither a role nor a signature: it continues what this site has begun or agreed to. */
+/**
+ * Defines the cases in which a request from a peer of another site needs neither a role nor a signature, because it
+ * continues what this site has begun or agreed to.
+ */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { digestOf } from '../../../protocols/signatures.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -37,7 +40,7 @@ export const wayBack: Relation<Params<'vm.move'>> = (context, { checks, name, to
   return isChecked && isSource && checks === undefined && meansPeer(context, to, from)
 }
 
-/** Lets the VM's new home delete a snapshot here after the snapshot has followed the VM there. */
+/** Lets the VM's new site delete a snapshot here after the snapshot has followed the VM there. */
 export const followed: Relation<Params<'point.delete'>> = (context, { name, takenUnder }, from) =>
   takenUnder !== undefined && isAtHome(context, name, from)
 

@@ -22,7 +22,10 @@ type Row<Command> = {
   readonly covers?: (context: Context, command: Command, typed: Typed) => boolean
 }
 
-/** The commands that signers guard. test/node/api/signers.test.ts gives the reason for each command that has no row. */
+/**
+ * The commands of the mesh's log that need a signature if the site that they act on names signers, and a peer of
+ * another site proposes them. test/node/api/signers.test.ts gives the reason for each command that has no row.
+ */
 export const GUARDED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & { kind: K }> } = {
   'token-create': { site: (mesh, { siteName }) => siteNamed(mesh, siteName)?.id },
   admit: { site: (mesh, { siteName }) => siteNamed(mesh, siteName)?.id },

@@ -19,7 +19,7 @@ export type Limits = {
 export class Limiting {
   readonly #limits: Limits
   readonly #shape: (caps: readonly Cap[]) => void
-  /** The limits that were applied last, as JSON. */
+  /** The bandwidth limits that were applied last, as JSON. */
   #applied = ''
 
   constructor(limits: Limits, shape: (caps: readonly Cap[]) => void) {

@@ -236,8 +236,8 @@ export class EventHistory {
   }
 
   /**
-   * Returns the journal positions of a follower that has seen the event with this id, and all events that reached this
-   * peer before it.
+   * Returns the journal positions of a client that follows events and has seen the event with this id, and all events
+   * that reached this peer before it.
    */
   *positionsAfter(id: string): Routine<Positions> {
     const recent = yield* this.load()

@@ -69,7 +69,7 @@ const ofMany = (level: Level, verb: string): Row<Many> =>
     row<Many>(level, 'peer', 'group', ({ peers, sites }) => `${peers} peers at ${sites} other sites ${verb}`),
   )
 
-/** Makes the rows that share a kind, a subject and some parameters. */
+/** Returns a function that makes rows of the event table that share a kind, a subject and some parameters. */
 const family =
   <Shared extends Values>(kind: string, subject: keyof Shared & string) =>
   <Own extends Values = Shared>(level: Level, text: (params: Shared & Own) => string) =>

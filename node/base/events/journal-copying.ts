@@ -41,8 +41,8 @@ const START_MS = 30_000
 const ANSWER_MS = 30_000
 const AGAIN_MS = 60_000
 /**
- * The failures that are not retried, because the same page would fail again. They come from older releases, and from a
- * holder whose copy does not match this journal.
+ * The failures that are not retried, because sending the same page of journal entries would fail again. They come from
+ * older releases, and from a peer whose copy of this journal does not match it.
  */
 const REFUSALS: ReadonlySet<string> = new Set<Code>(['UNSUPPORTED', 'FRAME_INVALID', 'INTERNAL'])
 
@@ -112,7 +112,10 @@ export class JournalCopying {
     this.#tasks.stop()
   }
 
-  /** Chooses the holders again. Call it when the set of peers that may keep this journal has changed. */
+  /**
+   * Chooses again which peers hold copies of this peer's event journal. Call it when the set of peers that may keep a
+   * copy has changed.
+   */
   chooseAgain(): void {
     this.#soon()
   }
@@ -153,7 +156,8 @@ export class JournalCopying {
       )
     this.#ports.journal.page(position === 'none' ? undefined : position, (outcome) => {
       if (outcome.ok && outcome.value !== undefined) return this.#ask(peer, holder, { page: outcome.value })
-      // The copy is complete, or the journal could not be read. The code that reads the journal reports that error.
+      // Nothing is sent, because the other peer's copy of the journal is complete, or the journal could not be read.
+      // The code that reads the journal reports that error.
       holder.isBusy = false
     })
   }
@@ -176,8 +180,8 @@ export class JournalCopying {
   }
 
   /**
-   * Handles a holder's answer. Returns the pause before the next page, or undefined if the holder cannot keep the
-   * journal.
+   * Handles the answer of a peer that keeps a copy of this peer's journal. Returns the pause before the next page of
+   * entries, or undefined if that peer cannot keep the journal.
    */
   #answered(
     holder: Holder,

@@ -48,8 +48,8 @@ export const laterOf = (a: Position, b: Position): Position =>
 export function printPositions(positions: Positions): string {
   const named = [...positions].filter(([key]) => key !== OTHERS).toSorted(([, a], [, b]) => b.atMs - a.atMs)
   const others = positions.get(OTHERS)
-  // Beyond POSITIONS_MAX, the journals that have been quiet for longest lose their own positions and continue from a
-  // shared time.
+  // If an event cursor covers more than POSITIONS_MAX journals, those that have been quiet for longest lose their own
+  // positions in the cursor and continue from a shared time.
   const quietMs = named[POSITIONS_MAX]?.[1].atMs
   const sinceMs = quietMs === undefined ? others?.atMs : Math.max(quietMs, others?.atMs ?? 0)
   const kept = named.slice(0, POSITIONS_MAX)

@@ -26,7 +26,7 @@ export function checkName(flag: string, name: string): void {
 
 type Wanted = {
   readonly what: string
-  /** The command that creates such a token. */
+  /** The command that creates the kind of token that is being asked for. */
   readonly next: string
   /** Returns whether the lines typed so far form a complete token. */
   readonly isWhole: (text: string) => boolean

@@ -61,7 +61,8 @@ async function recover(session: Session): Promise<number> {
   }
   if (!drill) for (const line of [...plan.vms.map(explained), ...caveats(plan, drill)]) session.note(line)
   const count = plan.vms.filter(({ state }) => state === 'ready').length
-  // In every other case the peer refuses the command or takes no VM, so there is nothing to confirm.
+  // Only a forced recovery that can start and has a VM to recover needs confirmation. In every other case the peer
+  // refuses the command or recovers no VM.
   const isAsked = force && plan.first === '' && count > 0
   if (isAsked && !(await agreed(session, `Take ${many(count, 'VM')} from ${plan.site} to ${plan.to}?`)))
     return 1

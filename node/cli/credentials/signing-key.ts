@@ -109,7 +109,8 @@ function openSshKey(bytes: Buffer): Key | undefined {
     at = start + bytes.readUInt32BE(start - 4)
     return bytes.subarray(start, at)
   }
-  // The file begins with the cipher, the KDF, the KDF's options, the number of keys (skipped) and the first public key.
+  // An OpenSSH private key file begins with the cipher, the KDF, the KDF's options, the number of keys (skipped) and
+  // the first public key.
   const cipher = next()
   next()
   next()

@@ -17,7 +17,10 @@ import { factsOf } from './facts.ts'
 
 type Bundle = { files: Record<string, Buffer | string>; missing: Record<string, string> }
 
-/** The timeout for a bundle. It allows for profiling, a slow peer and a slow link. */
+/**
+ * The timeout for collecting a host's diagnostics for `doctor --bundle`. It allows for profiling, a slow peer and a
+ * slow link.
+ */
 const BUNDLE_MS = 90_000
 const FILE_BYTES_MAX = 64 * 1024 ** 2
 const FOLDER = 'godwit-bundle'

@@ -155,7 +155,7 @@ class Trial {
   }
 
   /**
-   * Waits until the guest's counter rises on `host`.
+   * Waits until the counter that the test guest prints rises on `host`.
    * @param before The line that the guest printed before its move.
    */
   async #counts(host: PeerView, before?: Beat): Promise<Beat> {
@@ -177,8 +177,8 @@ class Trial {
   }
 
   /**
-   * Reports whether the test ran with KVM. Asking this host is enough, because a live move needs the same accelerator
-   * on both hosts.
+   * Reports whether the test move ran with KVM. Asking this host is enough, because a live move needs the same
+   * accelerator on both hosts.
    */
   async #accelerator(): Promise<Found> {
     const { driver } = await this.#ask('peer.show', { name: this.#here.id })
@@ -236,7 +236,8 @@ class Trial {
 
   async #deleteVm(): Promise<void> {
     const name = this.#vm
-    // A VM that is still at another site has never left its host there, so that host has no kept copy to delete.
+    // A VM that is still at another site has never left its host there, so that host has no leftover disks of it to
+    // delete.
     if ((await this.#show())?.site !== this.#here.site) this.#left.delete(this.#there.id)
     // The VM is killed, because the tiny guest ignores the ACPI power button.
     await this.#ask('vm.stop', { name, kill: true }).catch(() => {})

@@ -39,7 +39,7 @@ export type Row = {
   readonly refuse: (column: string, why: string) => never
 }
 
-/** Validates and returns the keys of a fleet's document that do not depend on a row. */
+/** Validates and returns the keys of a fleet's document that do not depend on a row of its table of sites. */
 export function headOf(source: Source): { fleet: string; project: string; defaults: Record<string, string> } {
   const { defaults, fleet, project } = fleetKeys.shape
   const others = Object.fromEntries(

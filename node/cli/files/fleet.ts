@@ -394,8 +394,9 @@ function wavesOf({ number, pruned, sites, waves }: Revision): string[] {
 }
 
 /**
- * Sets `isOfRevision` and `isReplaced` on a drift. A site compares its VM with its revision, not with the files. The
- * next update overwrites drift of system disks and locked keys.
+ * Sets `isOfRevision` and `isReplaced` on a drift, which is a local difference of a fleet's VM. A site compares its VM
+ * with its revision of the fleet, not with the operator's files. The next update overwrites drift of system disks and
+ * locked keys.
  */
 function withOutlook(drift: Difference, { sites }: Written, haveFilesChanged: boolean): Difference {
   const rendered = sites.find(({ name }) => name === drift.sites?.[0])?.rendered

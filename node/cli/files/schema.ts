@@ -10,7 +10,10 @@ type Schema = z.core.JSONSchema.JSONSchema
 
 const PLACEHOLDER: Schema = { type: 'string', pattern: String.raw`\$\{site\.` }
 
-/** Returns the JSON Schema of a kind before widening. It targets draft 7, which all editors support. */
+/**
+ * Returns the JSON Schema of a kind of document, before it is widened to accept other notations. It targets draft 7,
+ * which all editors support.
+ */
 export const keysOf = (kind: KindName): Schema =>
   z.toJSONSchema(KINDS[kind].schema, { io: 'input', target: 'draft-7' })
 

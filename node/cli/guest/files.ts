@@ -46,7 +46,7 @@ export async function runFiles(session: Session, choice: Choice | undefined): Pr
 
 /**
  * Passes the remote data to `use` as a stream, which ends normally only if all data has arrived. The peer that holds
- * the point sends more as the stream is read.
+ * the recovery point sends more as the stream is read.
  */
 async function receive(
   session: Session,

@@ -101,7 +101,8 @@ export class NewImages {
   async #removeAll(): Promise<void> {
     const wait = new Wait(this.#session, RESTART_MS)
     while ((await this.#remove()).length > 0) if (!(await wait.again())) break
-    // The removal runs once more, because a peer that has just restarted may not have known the newest name yet.
+    // The new images are removed once more, because a peer that has just restarted may not have known the newest
+    // image's name yet.
     const left = await this.#remove()
     if (left.length > 0) this.#session.warn([`images may be left: godwit image rm ${left.join(' ')}`])
   }

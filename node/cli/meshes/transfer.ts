@@ -88,7 +88,8 @@ async function between(ends: Ends, login: string): Promise<number> {
   if (!(await agreed(here, `Bar ${name} from starting here, and create it at ${to.site} of ${login}?`)))
     return 1
 
-  // The digest of the VM's spec makes one of two concurrent transfers fail, because it finds the spec changed.
+  // The request that bars the VM from starting carries the hash of its spec, so that one of two concurrent transfers
+  // finds the spec changed and fails.
   await bar({ barred }, false, digestOf(shown))
   let exit = 1
   try {
@@ -146,8 +147,8 @@ async function send(ends: Ends, source: Source): Promise<number> {
 }
 
 /**
- * Throws unless the source VM is still stopped and barred. Another operator may have started it just before it was
- * barred, or may have lifted the bar.
+ * Throws unless the source VM is still stopped and barred from starting. Another operator may have started it just
+ * before it was barred, or may have lifted the bar.
  */
 async function checkStillBarred(here: Session, { barred, id }: Source): Promise<void> {
   const { spec, vm } = await here.get('vm.show', { name: id }, START_MS)
@@ -157,8 +158,9 @@ async function checkStillBarred(here: Session, { barred, id }: Source): Promise<
 }
 
 /**
- * Makes recovery points until one contains the bar that forbids the source VM to start. A point records the spec of its
- * host's grant, so this proves that the bar is on the host's disk. Returns undefined after Ctrl-C.
+ * Makes recovery points until one contains the spec key `barred`, which forbids the source VM to start. A recovery
+ * point records the spec that the VM's host has stored, so this proves that the key is on the host's disk. Returns
+ * undefined after Ctrl-C.
  */
 async function pointUnderBar(
   here: Session,

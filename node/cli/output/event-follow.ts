@@ -34,7 +34,8 @@ export async function followEvents(
       const asked = { ...query, limit: session.selection().limit ?? EARLIER, whole: true }
       const events = await session.get('events', asked, ANSWER_MS)
       await print(session, events)
-      // Events between the two requests will also arrive as new events, so their ids are kept to skip the duplicates.
+      // Events that happen between reading the journal positions and reading the earlier events will also arrive as new
+      // events, so their ids are kept to skip the duplicates.
       earlier = new Set(events.map(({ id }) => id))
       positions = start.positions
       return

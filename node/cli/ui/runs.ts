@@ -1,6 +1,7 @@
 /**
- * Runs one command for the page, with a WebSocket as its terminal. Text frames carry the messages of page/actions.ts, and binary
- * frames a console or a screen. The page names a row of the table of actions, and cannot type other commands or flags.
+ * Runs one command for the web page of `godwit ui`, with a WebSocket as its terminal. Text frames carry the messages of
+ * page/actions.ts, and binary frames a console or a screen. The page names a row of the table of actions, and cannot
+ * type other commands or flags.
  */
 import type { WebSocket } from 'ws'
 import type { Terminal } from '../guest/terminal.ts'

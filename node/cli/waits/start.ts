@@ -30,7 +30,8 @@ export async function untilRunning(
         wanted: 'running',
       })
     if (state === 'running') return
-    // A container's command may start and finish between two polls.
+    // A VM that has stopped again ends the wait too, because a container's command may start and finish between two
+    // polls.
     if (state === 'stopped' && wanted === 'stopped')
       return session.note(`${name} has stopped again: godwit vm logs ${name}`)
     if (state === 'failed') throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })

@@ -156,7 +156,7 @@ export class Agreement {
     })
   }
 
-  /** Reads the logs without taking part in the groups. */
+  /** Reads the Raft logs of the mesh and of this site without taking part in their groups. */
   load(): void {
     this.mesh.load()
     this.site.load()

@@ -77,7 +77,10 @@ export class CandidateSurvey {
   readonly #askedMs = new Map<PeerId, number>()
   /** For each peer, the number of peers to which it was last asked to report round-trip times. */
   readonly #askedAbout = new Map<PeerId, number>()
-  /** For each peer, the SWIM incarnation under which it gave a survey answer that is not likely to change. */
+  /**
+   * For each peer, the SWIM incarnation under which it gave the leader's survey of candidate voters an answer that is
+   * not likely to change.
+   */
   readonly #settled = new Map<PeerId, number | undefined>()
 
   /** `changed` is called when a peer's answer differs from its previous answer in more than its measurements. */
@@ -88,7 +91,7 @@ export class CandidateSurvey {
     this.#changed = changed
   }
 
-  /** Forgets all answers, so that every peer is asked again at once. */
+  /** Forgets all answers of the candidate voters, so that every peer is asked again at once. */
   clear(): void {
     this.answers.clear()
     this.#askedMs.clear()
@@ -96,12 +99,15 @@ export class CandidateSurvey {
     this.#settled.clear()
   }
 
-  /** Asks the peers whose answers are too old: members first, and a few at a time. */
+  /**
+   * Asks peers again for the facts by which voters are chosen, if their answers are too old. It asks the group's
+   * members first, and a few peers at a time.
+   */
   update(nowMs: number): void {
     const { configuration, progress } = this.#group.status()
     const members = new Set(membersOf(configuration).map(peerOf))
-    // The members that accept entries. Any other learner is asked often, because it may have lost its log and have a
-    // new member id.
+    // The Raft members that accept log entries. The leader's survey of candidate voters asks any other learner often,
+    // because it may have lost its log and have a new member id.
     const isFed = new Set(
       progress.filter(({ state }) => state === 'replicate').map(({ peer }) => peerOf(peer)),
     )
@@ -118,7 +124,7 @@ export class CandidateSurvey {
     for (const peer of [...members, ...spares]) {
       if (this.#asking.size >= CANDIDATES_ASKED_MAX) return
       const isUrgent = lacksVoters || (members.has(peer) && (voters.has(peer) || !isFed.has(peer)))
-      // If there are new candidates since the peer was last asked, its round-trip times to them are missing.
+      // If there are new candidate voters since the peer was last asked, its round-trip times to them are missing.
       const isIncomplete = pool.length > (this.#askedAbout.get(peer) ?? 0)
       const { incarnation, reachable } = this.#knowledge.reachability(peer)
       const isSettled =
@@ -159,7 +165,10 @@ export class CandidateSurvey {
     return spares.slice(0, CANDIDATES_MAX)
   }
 
-  /** Returns the peers to which a candidate reports its round trips: members, and other candidates. */
+  /**
+   * Returns the peers to which a possible voter reports its round trips: the group's members, and the other possible
+   * voters.
+   */
   pool(): PeerId[] {
     const { configuration } = this.#group.status()
     const peers = [...membersOf(configuration).map(peerOf), ...this.answers.keys()]
@@ -189,6 +198,6 @@ export class CandidateSurvey {
   }
 }
 
-/** Compares two answers without their round trips and uptime, which always differ. */
+/** Compares two answers of a possible voter without their round trips and uptime, which always differ. */
 const isSame = (a: CandidateAnswer, b: CandidateAnswer): boolean =>
   (['member', 'uplink', 'power', 'noVote', 'leaving'] as const).every((each) => a[each] === b[each])

@@ -43,7 +43,10 @@ export class MeshAuthority {
     return { generation: printGeneration(this.#declined.generation), by: this.#declined.by }
   }
 
-  /** Records the operator's confirmation of a generation. It lasts until this peer restarts. */
+  /**
+   * Records the operator's confirmation that this peer may follow a new generation (a recovery) of the mesh's log. It
+   * lasts until this peer restarts.
+   */
   confirm(generation: string): void {
     this.#confirmed = generation
   }
@@ -54,7 +57,10 @@ export class MeshAuthority {
     return peer === before?.from || this.#isOwn(peer) || isTrusted(before?.state ?? state, peer)
   }
 
-  /** Returns whether a message of this generation may be processed. A higher generation then replaces the local log. */
+  /**
+   * Returns whether a message from this generation of the mesh's log may be processed. A higher generation, which a
+   * recovery creates, then replaces the local log.
+   */
   accepts(from: PeerId, generation: number): boolean {
     if (!this.#isNew(generation)) return true
     const isAccepted = this.wouldAccept(from, generation)

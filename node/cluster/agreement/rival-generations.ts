@@ -52,8 +52,8 @@ export class RivalGenerations {
     const isSame = isBegun(of, by)
     const succeeds = registered !== undefined && this.#isAbandoned(registered, group)
     if (registered !== undefined && !succeeds && (isSame(registered) || registered.rivals.some(isSame))) {
-      // Two recoveries drew the same generation number, so their entries cannot be told apart. The unregistered one
-      // starts over with an empty log.
+      // Two recoveries of the site's group drew the same generation number, so their log entries cannot be told apart.
+      // The group that is not registered in the mesh's log starts over with an empty log.
       if (!isSame(registered) && registered.generation === of) group.giveWay()
       return
     }
@@ -71,8 +71,8 @@ export class RivalGenerations {
   }
 
   /**
-   * Reports rival recoveries of the mesh's Raft group. That group has no registry, so its rivals are known only from
-   * their messages.
+   * Reports rivals, which are independent recoveries of the same log, for the mesh's Raft group. No log registers that
+   * group's generations, so its rivals are known only from their messages.
    */
   lookAtMesh(): void {
     const { mesh } = this.#agreement
@@ -80,8 +80,9 @@ export class RivalGenerations {
   }
 
   /**
-   * Returns whether the registered generation's founder has joined this higher generation, which happens if it had not
-   * learnt of its registration yet. This rival is then registered instead.
+   * Returns whether the founder of the site's log generation that is registered in the mesh's log has joined this
+   * higher generation, which happens if it had not learnt of its registration yet. This rival generation is then
+   * registered instead.
    */
   #isAbandoned({ generation, member }: Registered, { name, role, state }: SiteGroup): boolean {
     const founder = peerOf(member)

@@ -34,7 +34,10 @@ type Dependencies = {
   readonly agreement: Pick<Agreement, 'open' | 'close'>
   readonly own: Own
   hasLimitedSites(): boolean
-  /** Whether a log of one generation replaces a log of another. */
+  /**
+   * Whether a group's log of the generation `heard` replaces its log of the generation `own`. Each recovery of the
+   * group starts a new generation.
+   */
   outranks(group: string, heard: number, own: number): boolean
   /** Whether a peer belongs to the site of a group. */
   isOfGroup(group: string, peer: PeerId): boolean
@@ -86,7 +89,10 @@ export class SiteCopies {
     })
   }
 
-  /** Stops the cleanup. The groups themselves are stopped together with this peer's other groups. */
+  /**
+   * Stops the periodic deletion of unneeded copies of other sites' logs. Their Raft groups are stopped together with
+   * this peer's other groups.
+   */
   stop(): void {
     this.#tasks.stop()
   }
@@ -129,14 +135,15 @@ export class SiteCopies {
   }
 
   /**
-   * Returns whether this peer should keep its copy. Normally the site's log says when the copy is not needed. A peer
-   * that was unreachable at that time may not read the log any more, and learns it from the leader's refusal.
+   * Returns whether this peer should keep its copy of another site's log. Normally that log says when the copy is not
+   * needed. A peer that was unreachable at that time may not read the log any more, and learns it when the leader
+   * refuses to serve the log.
    */
   #isNeeded(group: SiteGroup): boolean {
     const { peer } = this.#identity
     const { ageMs, isDismissed } = this.#deps.following.followed(group.name)
-    // The leader's refusal to serve the log ends the copy even for a member, because a witness never hears that the
-    // entry which removes it was committed.
+    // If the other site's leader refuses to serve its log, this peer drops its copy of that log even if it is a member,
+    // because a witness (a voter at another site) never hears that the entry which removes it was committed.
     if (ageMs >= FOLLOW_ADRIFT_MS) return !isDismissed || group.role === 'leader'
     const { copies = [], witness } = group.state
     return group.isMember(peer) || group.appliedIndex === 0 || copies.includes(peer) || witness === peer

@@ -59,7 +59,10 @@ export class SiteCopyPlacement {
     this.#ports = ports
   }
 
-  /** Asks the log holders and candidates, and proposes new holders if needed. It is called every PLACE_COPIES_MS. */
+  /**
+   * Asks the peers that hold copies of this site's log, and the candidates for that, and proposes new holders if
+   * needed. It is called every PLACE_COPIES_MS.
+   */
   update(): void {
     if (this.#agreement.site.role !== 'leader') {
       this.#answers.clear()
@@ -91,8 +94,8 @@ export class SiteCopyPlacement {
   }
 
   /**
-   * Reminds the witness of its copy, or unsets a witness that has become ineligible. A removed witness may rejoin the
-   * mesh in any site, and must not get its vote back.
+   * Reminds the witness (a voter at another site) to keep its copy of the site's log, or unsets a witness that has
+   * become ineligible. A removed witness may rejoin the mesh in any site, and must not get its vote back.
    */
   #keepWitness(witness: PeerId, nowMs: number): void {
     const { state } = this.#agreement.mesh
@@ -123,8 +126,8 @@ export class SiteCopyPlacement {
   }
 
   /**
-   * Returns one reachable peer from each of up to COPIES_ASKED_MAX other sites. Metered sites are included only if
-   * there is no copy and no unmetered site has room.
+   * Returns one reachable peer from each of up to COPIES_ASKED_MAX other sites. Metered sites are included only if this
+   * site's log has no copy elsewhere and no unmetered site has room for one.
    */
   #nearest(hasCopy: boolean): PeerId[] {
     const unmetered = this.#nearestOf(false)

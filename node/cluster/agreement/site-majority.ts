@@ -1,6 +1,6 @@
 /**
- * Computes which failures a site's group can survive with a majority. It is pure, and used by both `godwit status` and
- * the arming of VMs.
+ * Computes which failures a site's group can survive with a majority. It is pure, and is used both by `godwit status`
+ * and for turning on the automatic failover of VMs.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 

@@ -57,8 +57,8 @@ const UPDATE_MS = 500
  */
 const QUIET_MS = 2_000
 /**
- * How often a leader plans, and asks the candidates, while the group is settled (`#isSettled`). A change of voters then
- * waits for minutes anyway.
+ * How often a leader plans its group's voters, and asks the candidate voters, while the group is settled
+ * (`#isSettled`). A change of voters then waits for minutes anyway.
  */
 const SETTLED_MS = 10_000
 /** A peer that has been reachable for this long has had its chance to become a voter. */
@@ -67,12 +67,18 @@ const SETTLED_AFTER_MS = 60_000
 const BEHIND_MAX = 256
 /** A peer's announcement that it is stopping expires after this time, unless the peer repeats it. */
 const LEAVING_MS = 15_000
-/** The time limit of the hand-over before a planned stop: ten slow round trips for each of the two groups. */
+/**
+ * The time limit for handing over this peer's Raft roles before a planned stop: ten slow round trips each for the
+ * mesh's group and the site's group.
+ */
 const HAND_OVER_MS = 5_000
 const LEAVE_AGAIN_MS = 100
 /** The time that the leader gets to find a replacement voter, enough to ask other peers and get their answers. */
 const REPLACE_MS = 1_000
-/** A stopping peer gives up the hand-over if it has had no leader, or no answer from the leader, for this long. */
+/**
+ * A stopping peer gives up handing over its Raft roles if it has had no leader, or no answer from the leader, for this
+ * long.
+ */
 const LEADERLESS_MS = 1_500
 /** How soon a leader plans again during joint consensus, which ends within a few round trips. */
 const JOINT_UPDATE_MS = 25
@@ -148,7 +154,10 @@ class GroupSelection {
   readonly #knowledge: Knowledge
   readonly #ports: Ports
   readonly #survey: CandidateSurvey
-  /** The planner's state, which exists only while this peer leads the group. */
+  /**
+   * The state of the planner that selects the Raft group's voters and leader. It exists only while this peer leads the
+   * group.
+   */
   #roles: Roles | undefined
   /** The members that have announced their stop, with the times of the first and the latest announcement. */
   readonly #leaving = new Map<MemberId, { readonly sinceMs: number; readonly lastMs: number }>()
@@ -187,7 +196,10 @@ class GroupSelection {
     this.#tasks.stop()
   }
 
-  /** Plans again if the inputs have changed or the last plan is old. It is called every UPDATE_MS. */
+  /**
+   * Plans the group's voters and leader again if the inputs have changed or the last plan is old. It is called every
+   * UPDATE_MS.
+   */
   updateIfDue(): void {
     if (this.group.role !== 'leader') {
       if (this.#planned !== undefined) this.#forget()
@@ -198,7 +210,8 @@ class GroupSelection {
     const nowMs = this.#ports.clock.nowMs()
     const planned = this.#planned
     const isSame = planned?.members === members && planned.admitted === admitted
-    // When this peer is the only member and the only candidate, a new plan would be the same until one of those lists changes.
+    // When this peer is the group's only member and the only candidate, a new choice of voters would be the same until
+    // the members or the candidates change.
     const isAlone =
       admitted.every(({ peer }) => peer === this.#ports.transport.self) && membersOf(members).length === 1
     if (isSame && (isAlone || nowMs - planned.atMs < QUIET_MS)) return
@@ -251,7 +264,7 @@ class GroupSelection {
     return { voters, sides: this.#roles?.sides.inForce ?? [] }
   }
 
-  /** Describes this peer as a candidate, with its round trips to the peers in `to`. */
+  /** Describes this peer as a candidate for becoming a Raft voter, with its round trips to the peers in `to`. */
   candidate(to: readonly PeerId[]): CandidateAnswer {
     const { clock, transport } = this.#ports
     const rttMs = Object.fromEntries(
@@ -297,7 +310,8 @@ class GroupSelection {
     const { clock, transport } = this.#ports
     if (this.#leavesMs === undefined) {
       this.#leavesMs = this.#answeredMs = clock.nowMs()
-      // Earlier answers are discarded, because those peers may be stopping too, and could then take nothing over.
+      // The earlier answers of the candidates for voter are discarded, because those peers may be stopping too, and
+      // could then take over none of this peer's Raft roles.
       this.#survey.clear()
     }
     const { leader, name, member, role } = this.group

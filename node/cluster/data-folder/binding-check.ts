@@ -27,7 +27,7 @@ import type { Store } from '../../../storage/store.ts'
 export type FoundMark =
   | { readonly kind: 'none' }
   | { readonly kind: 'mark'; readonly mark: Position }
-  /** The data folder's mark file exists, but its content is invalid. */
+  /** The mark file, which reveals a restored or copied data folder, exists, but its content is invalid. */
   | { readonly kind: 'damaged'; readonly why: string }
   /** The file or its folder cannot be read. */
   | { readonly kind: 'unusable'; readonly why: string }
@@ -69,14 +69,16 @@ export function checkBinding(binding: Binding | undefined, found: FoundMark, fac
 function whyMismatch(binding: Binding | undefined, found: FoundMark, facts: Facts): string | undefined {
   const mark = markIn(found)
   if (found.kind === 'damaged') return `its mark cannot be read: ${found.why}`
-  // A new folder is used even if the mark's location cannot be read. `godwit status` then shows the folder as unbound.
+  // A new data folder is used even if the location of its mark cannot be read. The mark is a file outside the folder
+  // that reveals a restored or copied folder. `godwit status` then shows the folder as unbound.
   if (binding === undefined)
     return mark && `it has no binding, and its mark has counter ${mark.counter}: it is older than its mark`
   // A fact about the machine or file system is empty if it could not be read, and is then not compared.
   for (const [fact, what] of FACTS)
     if (binding[fact] !== '' && facts[fact] !== '' && binding[fact] !== facts[fact])
       return `it was bound to ${what} ${binding[fact]}, and this is ${facts[fact]}`
-  // It is no mismatch if the binding's first update was interrupted, or if the mark could never be written.
+  // The data folder's `binding` record and the `mark` file outside the folder may differ if the binding's first update
+  // was interrupted, or if the mark could never be written.
   if (isFirstRaise(binding, mark)) return undefined
   if (found.kind === 'unusable') return `its mark cannot be read: ${found.why}`
   if (mark === undefined) return 'its mark is missing'
@@ -91,15 +93,16 @@ export const markIn = (found: FoundMark): Position | undefined =>
   found.kind === 'mark' ? found.mark : undefined
 
 /**
- * Returns whether the binding is of a new incarnation (counter 1) whose mark is not written yet. The mark is then
- * missing, or belongs to the previous incarnation.
+ * Returns whether the data folder's binding record is of a new incarnation (counter 1) whose mark is not written yet.
+ * The mark, the file outside the folder that reveals a restored or copied folder, is then missing or belongs to the
+ * previous incarnation.
  */
 const isFirstRaise = (binding: Binding, mark: Position | undefined): boolean =>
   binding.counter === 1 && (mark === undefined || mark.incarnation < binding.incarnation)
 
 /**
- * Returns whether the counter in the mark file lags the counter in the data folder, so that the mark must be written
- * before the next increment.
+ * Returns whether the counter in the mark file (which lies outside the data folder, to reveal a restored folder) lags
+ * the counter in the data folder, so that the mark must be written before the next increment.
  */
 export const isMarkBehind = (mark: Position | undefined, { id, counter }: Position): boolean =>
   mark === undefined || mark.id !== id || mark.counter < counter
@@ -111,7 +114,10 @@ export const isMarkBehind = (mark: Position | undefined, { id, counter }: Positi
 export const isAsNewAsMark = (binding: Binding | undefined, found: FoundMark): boolean =>
   binding !== undefined && markIn(found)?.id === binding.id && markIn(found)?.counter === binding.counter
 
-/** Returns the facts for the next binding. A fact that cannot be read at this start keeps its earlier value. */
+/**
+ * Returns the identifiers of machine, hardware, file system and folder to which the data folder is bound next. An
+ * identifier that cannot be read at this start keeps its earlier value.
+ */
 export const mergeFacts = (bound: Facts, now: Facts): Facts => ({
   machine: now.machine || bound.machine,
   product: now.product || bound.product,

@@ -18,10 +18,16 @@ import { checkStore, type FoundMark, isMarkBehind, markIn, mergeFacts } from './
 
 /** The interface to the mark file outside the data folder, and to the facts about the folder's machine and file system. */
 export type MarkPort = {
-  /** The mark as it was when the data folder was opened. `facts` were read at the same time. */
+  /**
+   * The mark (the file outside the data folder that reveals a restored or copied folder) as it was when the folder was
+   * opened. `facts` were read at the same time.
+   */
   readonly found: FoundMark
   readonly facts: Facts
-  /** Writes the mark, and calls `done` once it is synced. A failed write leaves the old mark. */
+  /**
+   * Writes the mark (the file outside the data folder that reveals a restored or copied folder), and calls `done` once
+   * it is synced. A failed write leaves the old mark.
+   */
   write(mark: Position, done: Done<void>): void
 }
 
@@ -40,15 +46,18 @@ export class FolderBinding {
   /** Whether the data folder had no record that binds it to a machine before this start. */
   readonly isFirst: boolean
   /**
-   * The peer's store. Each durable write schedules an increment of the binding's counter. On a mismatch all writes are
-   * refused.
+   * The peer's store. Each durable write schedules an increment of the counter that reveals a restored or copied data
+   * folder. If `mismatch` is set, all writes are refused.
    */
   readonly store: Store
   readonly #ports: Ports
   #binding: Binding | undefined
   #mark: Position | undefined
   #markFailure: string | undefined = 'its mark is not written yet'
-  /** The callbacks that wait for the counter increment in progress, or undefined if none is in progress. */
+  /**
+   * The callbacks that wait for the increment of the counter that reveals a restored data folder, or undefined if no
+   * increment is in progress.
+   */
   #raising: (() => void)[] | undefined
   readonly #tasks: Tasks
 
@@ -75,7 +84,10 @@ export class FolderBinding {
     this.#raise(() => done())
   }
 
-  /** Raises the counter a last time, so that the stopped folder is newer than any copy made while the peer ran. */
+  /**
+   * Raises the data folder's counter, which reveals a restored or copied folder, a last time. The stopped peer's folder
+   * is then newer than any copy made while the peer ran.
+   */
   stop(done: () => void): void {
     this.#tasks.stop()
     if (this.mismatch !== undefined) return done()
@@ -106,8 +118,9 @@ export class FolderBinding {
   }
 
   /**
-   * Raises the counter in the binding and then in the mark. A mark that is behind is written first, so that it never
-   * falls two steps behind.
+   * Raises the counter that reveals a restored or copied data folder, first in the folder's own record (the binding)
+   * and then in the file outside the folder (the mark). A mark that is behind is written first, so that it never falls
+   * two steps behind.
    */
   #raise(done: () => void): void {
     const callbacks: (() => void)[] = [done]

@@ -15,7 +15,7 @@ const startsIn = (dataDir: string): string => join(dataDir, 'starts.json')
  * kills point to the kernel or to a fault in native code.
  */
 const KILLS_MIN = 3
-/** The count of consecutive kills starts over after a process has run for this long. */
+/** The count of how often this peer was killed in a row starts over after one of its processes has run for this long. */
 const ROW_MS = 24 * 3_600_000
 
 /**
@@ -26,7 +26,7 @@ export function noteCrash(dataDir: string, error: unknown): void {
   try {
     writeFileSync(pathIn(dataDir), JSON.stringify({ why: describeBug(error), atMs: Date.now() }))
   } catch {
-    // On a full disk only the log has the crash.
+    // A failed write of crash.json is ignored. On a full disk only the peer's log output records the crash.
   }
 }
 
@@ -47,7 +47,7 @@ function noteStart(dataDir: string, boot: string, atMs: number): BugMark | undef
   try {
     writeFileSync(startsIn(dataDir), JSON.stringify({ boot, atMs, kills }))
   } catch {
-    // The error is ignored, because a peer must start even on a full disk.
+    // A failure to record this start is ignored, because a peer must start even on a full disk.
   }
   const why = `it has ended ${kills} times in a row without an orderly stop, as by a signal or for lack of memory`
   return kills < KILLS_MIN ? undefined : { kind: 'crash', why, atMs }

@@ -13,7 +13,7 @@ import { key } from '../../../storage/keyspace.ts'
 import type { Op, Store } from '../../../storage/store.ts'
 
 const shape = record({
-  /** The token ids of the attempts that got no answer, oldest first. */
+  /** The token ids of the attempts to join the mesh that got no answer, oldest first. */
   unanswered: list(ulid, UNANSWERED_MAX),
   /** Id of the token of the last join that was completed. */
   joinedWith: optional(ulid),
@@ -34,7 +34,7 @@ export const attemptsOp = (attempts: JoinAttempts): Op => ({
   value: RECORD.encode(attempts),
 })
 
-/** Adds an unanswered attempt. The result must be on disk before the token is presented. */
+/** Adds an unanswered attempt to join the mesh. The result must be on disk before the join token is presented. */
 export const withAttempt = (attempts: JoinAttempts, token: string): JoinAttempts => ({
   ...attempts,
   unanswered: [...new Set([...attempts.unanswered, token])].slice(-UNANSWERED_MAX),

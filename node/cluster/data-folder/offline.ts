@@ -59,8 +59,8 @@ export type Begun = {
 export type Prepared = {
   readonly begun: Begun
   /**
-   * The VMs in `claims` that need no confirmation: the data folder is as new as the mark file outside it, so it was
-   * moved, not restored.
+   * The VMs in `claims` (those that an operator must confirm before they start here) that are exempt from confirmation:
+   * the data folder is as new as the mark file outside it, so it was moved, not restored.
    */
   readonly confirmedByMark: readonly string[]
   /** Whether this recovery of the mesh makes this peer's limited site a trusted site. */

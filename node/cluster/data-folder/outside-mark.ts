@@ -1,6 +1,7 @@
 /**
- * Reads and writes the mark outside the data folder, a small file for each mesh and peer, and reads the facts that the
- * folder is bound to: machine, hardware, file system and folder. binding-check.ts explains both.
+ * Reads and writes the mark, a small file for each mesh and peer that lies outside the data folder and reveals a
+ * restored or copied folder. It also reads the facts that the folder is bound to: machine, hardware, file system and
+ * folder. binding-check.ts explains both.
  */
 import { readdirSync, readFileSync, realpathSync, statfsSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -35,7 +36,8 @@ const markPath = (markDir: string, { mesh, peer }: Pick<Identity, 'mesh' | 'peer
 
 async function writeMark(path: string, markDir: string, mark: Position, dataDir: string): Promise<void> {
   const made = makeFolder(markDir, 0o700)
-  // A new folder is synced too. If a power cut lost the folder with the mark, the next start would report a mismatch.
+  // A newly created `markDir` is synced too. If a power cut lost it together with the mark file, the next start would
+  // take the data folder for a restored or copied one.
   if (made !== undefined) await syncFolder(dirname(made))
   const text = jsonWithSum({ format: 1, ...mark, folder: dataDir, at: new Date().toISOString() })
   await writeWhole(path, (file) => file.writeFile(text))

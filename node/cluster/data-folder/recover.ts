@@ -224,7 +224,7 @@ function firstLogAfter(
   })
   if ('tokens' in state) {
     revokeOpenTokens(state)
-    // This site's limits are lifted, because a site that takes over the mesh must be able to vote.
+    // The limits on this site's rights are lifted, because a site that takes over the mesh must be able to vote.
     setLimits(state, site, undefined)
   } else voidTrials(state, envelope.level)
   const owner = { member, generation }
@@ -240,7 +240,10 @@ function isFromBackup(store: Recoverable, group: string): boolean {
   return floors !== undefined && floors[group === MESH_GROUP ? 'mesh' : 'site'] === 0
 }
 
-/** Returns every host that may hold a grant from the group: those in its state, and those that the mesh has admitted. */
+/**
+ * Returns every host that may hold a grant (a permission to run a VM) from the group: those in its state, and those
+ * that the mesh has admitted.
+ */
 function hostsOf(group: string, state: State, mesh: MeshState | undefined, site: string): PeerId[] {
   if (group === MESH_GROUP) return Object.keys((state as MeshState).peers)
   const admitted = mesh === undefined ? [] : peersOfSite(mesh, site)

@@ -51,7 +51,7 @@ export type Replacement = {
   /** Why the folder was refused; empty when it was not. */
   readonly why: string
   readonly groups: readonly GroupFate[]
-  /** The names of the VMs whose grants become unconfirmed. */
+  /** The names of the VMs whose grants (this host's rights to run them) become unconfirmed through `peer replace`. */
   readonly vms: readonly string[]
 }
 
@@ -62,8 +62,8 @@ export type FolderEvidence = {
 }
 
 /**
- * Each start of a peer numbers its journal. Each incarnation has its own range of numbers, because the folder may have
- * forgotten starts.
+ * Each start of a peer has a number, which identifies the journal of that run. Each incarnation of the peer (`peer
+ * replace` begins a new one) has its own range of numbers, because the data folder may have forgotten starts.
  */
 const BOOTS_PER_INCARNATION = 1_000_000
 

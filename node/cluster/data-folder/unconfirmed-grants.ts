@@ -47,15 +47,19 @@ const GROUPS = ['site', 'mesh'] as const
 /** A position in the log of one generation. */
 export type LogPosition = { readonly generation: number; readonly index: number }
 
-/** The view of the Raft groups that is needed to confirm grants. */
+/**
+ * The view of the Raft groups that is needed to confirm this host's grants (its rights to run VMs) after `peer
+ * replace`.
+ */
 export type Evidence = {
   /** How far this peer has applied the group's log. */
   applied(group: GroupName): LogPosition
   /** Asks the group's leader for a position that includes everything committed before this call. */
   read(group: GroupName, done: Done<LogPosition>): void
   /**
-   * Why the site's log does not confirm the grant of a VM. Undefined when the log places the VM here under the epoch of
-   * the grant and no move is in progress, or when there is neither a record nor a grant.
+   * Returns why the site's log does not confirm a VM's grant, which is this host's record that it may run the VM.
+   * Returns undefined when the log places the VM here under the epoch of the grant and no move is in progress, or when
+   * the VM has neither a record in the log nor a grant.
    */
   unconfirmed(vm: string): string | undefined
   /**
@@ -65,9 +69,15 @@ export type Evidence = {
   unproven(group: GroupName, epoch: Epoch): string | undefined
   /** VMs that the site's log places here while a move of theirs is in progress. */
   moving(): string[]
-  /** Whether the group's log contains every grant that this host ever took, and this host has them all. */
+  /**
+   * Whether the group's log contains every grant (right to run a VM) that this host ever accepted, and this host has
+   * them all.
+   */
   isComplete(group: GroupName): boolean
-  /** Called when a restriction was lifted, so that the peer may act on more than before. */
+  /**
+   * Called when a restriction that `peer replace` put on this host's VMs was lifted, so that the peer may act on more
+   * than before.
+   */
   changed(): void
 }
 
@@ -92,14 +102,20 @@ export class UnconfirmedGrants {
     return group && `this peer was replaced, and has not caught up with the ${group}'s group since`
   }
 
-  /** Why the VM must not be started; undefined when its grant is confirmed. */
+  /**
+   * Returns why the VM must not be started, or undefined if its grant (this host's stored permission to run it) is
+   * confirmed.
+   */
   whyUnconfirmed(vm: string): string | undefined {
     if (!this.#vms.has(vm)) return undefined
     const why = this.#evidence.unconfirmed(vm) ?? 'it will be confirmed within seconds'
     return `its grant came with a data folder that was replaced, and is not confirmed yet: ${why}`
   }
 
-  /** Returns why this host must not accept a new grant under `epoch` from the group's log, or undefined if it may. */
+  /**
+   * Returns why this host must not accept a new grant (the right to run a VM) under `epoch` from the group's log, or
+   * undefined if it may.
+   */
   whyUnproven(group: GroupName, epoch: Epoch): string | undefined {
     return this.#replaced && this.#evidence.unproven(group, epoch)
   }
@@ -109,15 +125,18 @@ export class UnconfirmedGrants {
     return this.#replaced === undefined || this.#replaced.newest === true || this.#isComplete(group)
   }
 
-  /** Confirms a grant because an operator has stated that the VM runs on no other host. */
+  /**
+   * Confirms this host's grant (its right to run the VM), because an operator has stated that the VM runs on no other
+   * host.
+   */
   confirm(vm: string): void {
     if (!this.#vms.delete(vm)) return
     this.#store.write([confirmedOp(vm)], true, () => this.#evidence.changed())
   }
 
   /**
-   * Tracks how far the logs have caught up after `peer replace`, and confirms the grants that the logs prove. It is
-   * called whenever the groups' states may have changed.
+   * Tracks how far the Raft logs have caught up after `peer replace`, and confirms those of this host's grants (stored
+   * rights to run a VM) that the logs prove. It is called whenever the groups' states may have changed.
    */
   update(): void {
     if (this.#replaced === undefined) return
@@ -132,7 +151,8 @@ export class UnconfirmedGrants {
     const confirmed = [...this.#vms].filter((vm) => this.#evidence.unconfirmed(vm) === undefined)
     if (confirmed.length === 0) return
     for (const vm of confirmed) this.#vms.delete(vm)
-    // The write is not synced, because after a crash these grants are simply confirmed again.
+    // The write is not synced, because after a crash this host's permissions (grants) to run these VMs are simply
+    // confirmed again.
     this.#store.write(confirmed.map(confirmedOp), false, () => {})
     this.#evidence.changed()
   }
@@ -162,7 +182,7 @@ export class UnconfirmedGrants {
     if (replaced === undefined || !this.#evidence.isComplete(group)) return
     const known = replaced.complete ?? { mesh: false, site: false }
     this.#replaced = { ...replaced, complete: { ...known, [group]: true } }
-    // The write is not synced, because after a crash the same fact is derived from the log again.
+    // The write is not synced, because after a crash the group's `complete` flag is derived from the log again.
     this.#store.write([replacedOp(this.#replaced)], false, () => {})
   }
 
@@ -201,8 +221,8 @@ export class UnconfirmedGrants {
         generations: { ...generations, [group]: generation },
       }
       this.#replaced = next
-      // The index is synced before the peer acts on the log. Otherwise the peer would accept an older state of the log
-      // after a restart.
+      // The log index that the leader has confirmed is synced to disk before the peer acts on the log. Otherwise the
+      // peer would accept an older state of the log after a restart.
       this.#store.write([replacedOp(next)], true, () => this.#evidence.changed())
     })
   }

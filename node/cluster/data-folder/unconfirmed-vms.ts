@@ -27,13 +27,17 @@ export function vmsToConfirm(store: Records, self: PeerId, state: SiteState): Si
   if (replacedIn(store) === undefined) return []
   const unconfirmed = new Set(unconfirmedIn(store))
   return Object.values(state.vms).filter((vm) => {
-    // A move in progress is decided by its log, or by `job cancel --force`.
+    // A moving VM needs no confirmation, because its move is decided by the Raft log that records it, or by `job cancel
+    // --force`.
     if (vm.host !== self || vm.deleting || vm.move !== undefined || isPromised(store, vm)) return false
     return unconfirmed.has(vm.id) || !isGranted(store, vm)
   })
 }
 
-/** Grants the confirmed VMs to this host, under the epochs that they have in the group's state. */
+/**
+ * Returns the store writes that entitle this host to run the VMs that an operator has confirmed, under the ownership
+ * epochs that they have in the Raft group's state.
+ */
 export const confirmOps = (store: Records, vms: readonly SiteVm[]): Op[] =>
   vms.flatMap((vm): Op[] => {
     if (isGranted(store, vm)) return [confirmedOp(vm.id)]

@@ -90,7 +90,7 @@ export type Turn = {
   attempt: number
   /**
    * The time since which the site has been healthy, except for missing voters. `takeMs` is when this peer will take its
-   * turn.
+   * turn to restart.
    */
   wholeMs: number | undefined
   takeMs: number | undefined

@@ -45,7 +45,10 @@ export class Restart {
    */
   #isReleasing = false
 
-  /** @param isLeft Whether an earlier restart called `hold` and did not end cleanly. */
+  /**
+   * @param isLeft Whether an earlier restart recorded with `hold` that it marks this peer as draining, and did not end
+   * cleanly.
+   */
   constructor(ports: RestartPorts, waitMs: number, isLeft: boolean, done: (how: End) => void) {
     this.#ports = ports
     this.#turn = newTurn(ports.clock.nowMs(), waitMs, isLeft)

@@ -32,13 +32,13 @@ export type UpdaterPorts = Omit<RestartPorts, 'run'> & {
   readonly boot: string
   /** Returns whether an earlier restart has left its `draining` mark in the mesh's log. */
   isLeft(): boolean
-  /** Records that the restart's `draining` mark has been removed. */
+  /** Records that the `draining` flag that a restart set on this host has been removed from the mesh's log. */
   released(): void
 }
 
 /**
- * How long to wait for this host's turn to restart. It is short, because the rollout may be withdrawn meanwhile. The
- * site's leader orders the trial again.
+ * How long to wait for this host's turn to restart. It is short, because the rollout may be withdrawn meanwhile. After
+ * a timeout, the site's leader orders the attempt to upgrade again.
  */
 const TURN_MS = 120_000
 const LOOK_MS = 2_000
@@ -200,8 +200,9 @@ export class Updater {
   }
 
   /**
-   * Records the result after a rollback. A first loss of contact may be a cut link, so the revision gets another trial.
-   * That trial begins only with contact, so a second loss counts against the revision.
+   * Records the result after a host's upgrade was rolled back. A first loss of contact with other peers may be a cut
+   * link, so the revision gets another attempt. That attempt begins only with contact, so a second loss counts against
+   * the revision.
    */
   *#settle(trial: Trial): Routine {
     const { fault: { isOfContact, why } = { why: '' }, moved, revision, to } = trial
@@ -237,7 +238,8 @@ export class Updater {
         runner.run(work, (outcome) => done(outcome.ok ? '' : describeFailure(outcome.failure)))
       new Restart({ ...ports, run }, TURN_MS, ports.isLeft(), resume).start()
     })
-    // If the `draining` mark is still held, the peer removes it once this process has ended.
+    // If the restart has left this host marked as `draining` in the mesh's log, the peer clears that flag once this
+    // process has ended.
     if (end.holds === undefined) ports.released()
     return end.failure && describeFailure(end.failure)
   }

@@ -117,7 +117,7 @@ export class ClientSession {
     this.#open()
   }
 
-  /** Opens a session in advance, so that the next command does not have to wait for one. */
+  /** Opens a Raft client session in advance, so that the next command does not have to wait for one. */
   prepare(): void {
     if (this.#session === undefined) this.#openUntil(this.#clock.nowMs() + PROPOSE_MS)
   }

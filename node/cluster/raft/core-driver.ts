@@ -214,8 +214,8 @@ export class CoreDriver {
     // Missed ticks are delivered first, because the ticker of a non-voting member sleeps.
     if (!this.#tasks.isStopped && !this.#feeding) this.#ticker.catchUp()
     const { role, leader, electionElapsed, electionTimeout, restTicks, configuration } = this.raft
-    // A removed member hears nothing more, however recent its last contact is. A new member does not know any members
-    // yet.
+    // A removed member does not count as hearing the leader, however recent its last contact is. A new member is exempt
+    // from this check, because it does not know any members yet.
     const members = membersOf(configuration)
     const isFed = members.length === 0 || members.includes(this.owner.member)
     const heard = role === 'leader' || (isFed && electionElapsed < 2 * electionTimeout + restTicks)

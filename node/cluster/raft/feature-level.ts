@@ -25,8 +25,8 @@ export class GroupFeatureLevel {
   }
 
   /**
-   * Proposes a higher level if all peers know it. It is called a few times a second, and when a member may have
-   * reported its level.
+   * Proposes a higher feature level for the Raft group if all peers know it. It is called a few times a second, and
+   * when a member may have reported its level.
    */
   update(): void {
     const { role, level: agreed } = this.#group

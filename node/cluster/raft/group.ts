@@ -170,8 +170,8 @@ export class Group<State, Command> {
       if (isHigher || this.#lower.hear(message, this.#ports.clock.nowMs())) this.#startGeneration(generation)
       return
     }
-    // Without a leader this generation is not announced to a higher one, which would take the announcement as a sign of
-    // a leader.
+    // While it has no leader, this generation of the log is not announced to members of a higher generation, which
+    // would take the announcement as a sign of a leader.
     if (isHigher && this.heardLeader() === '') return
     const isLeaders = message.kind === 'MsgApp' || message.kind === 'MsgHeartbeat'
     if (isLeaders && this.#outranks(this.generation, generation)) this.tellOfGeneration(from)
@@ -210,7 +210,10 @@ export class Group<State, Command> {
     this.load()
   }
 
-  /** Returns whether `generation` is another generation that must not replace this log. */
+  /**
+   * Returns whether `generation` numbers another history of the group, one that must not replace this peer's log. Each
+   * recovery starts a new generation.
+   */
   declines(generation: number): boolean {
     return generation !== this.generation && !this.#outranks(generation, this.generation)
   }
@@ -280,7 +283,10 @@ export class Group<State, Command> {
     )
   }
 
-  /** Sets this member's own timing, which may be longer than the agreed one while there is no leader. */
+  /**
+   * Sets this member's own heartbeat interval and election timeout, which may be longer than the group's agreed values
+   * while there is no leader.
+   */
   pace(timing: Timing): void {
     this.#log.feed({ kind: 'timing', ...timing })
   }
@@ -433,7 +439,10 @@ export class Group<State, Command> {
     this.#requests.applied(entry, applied)
   }
 
-  /** Runs after each event, and reports once if entries were applied. By then the core shows the same state. */
+  /**
+   * Runs after each event of the Raft core, and reports once if log entries were applied. By then the core shows the
+   * same state.
+   */
   #settled(): void {
     this.#correctLeader()
     if (!this.#hasMoved) return

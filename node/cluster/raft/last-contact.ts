@@ -34,7 +34,7 @@ export class LastContact {
   readonly #contactMs = new Map<PeerId, number>()
   /** For each peer, the leader's idle heartbeat interval at the last contact. Silence for that long is expected. */
   readonly #restMs = new Map<PeerId, number>()
-  /** When the state was last known to be current. */
+  /** When this peer's copy of the group's replicated state was last known to be current. */
   #freshMs: number | undefined
   /** The times of this peer's last two campaigns. Without a leader it campaigns ever more rarely (timing.ts). */
   #campaignMs: { readonly last: number; readonly before: number | undefined } | undefined
@@ -90,7 +90,8 @@ export class LastContact {
       return { ageMs: this.#heartbeatMs() < ageMs ? ageMs : 0, stale: false }
     }
     const ageMs = nowMs - (this.#freshMs ?? this.#startedMs)
-    // The age is checked even if a leader is known, because a learner never campaigns and so never forgets its leader.
+    // The age of this peer's state is checked even if a leader is known, because a learner never campaigns and so never
+    // forgets its leader.
     const lateMs = ageMs - this.#group.restTicks * TICK_MS
     const stale = leader === '' || lateMs > 2 * this.#electionMs()
     return { ageMs: stale || this.#heartbeatMs() < lateMs ? ageMs : 0, stale }

@@ -25,8 +25,8 @@ import { STOPPING } from './pending-requests.ts'
 import type { Group } from './group.ts'
 
 /**
- * The parts of a group that following needs. A group that is halted by an unknown feature level is neither followed nor
- * served.
+ * The parts of a Raft group that are needed to follow its log. If a group is halted by an unknown feature level, its
+ * log is neither followed nor served to other peers.
  */
 type Followable = Pick<
   Group<unknown, never>,
@@ -169,8 +169,8 @@ class LogFollower {
   }
 
   /**
-   * Starts or stops following, and answers waiting followers. It is called whenever anything may have changed, and is
-   * cheap if nothing has.
+   * Starts or stops fetching the group's log from other peers, and answers the peers that wait for entries from this
+   * peer. It is called whenever anything may have changed, and is cheap if nothing has.
    */
   update(): void {
     // Guards against reentry: an effect may apply entries, which calls this method again.
@@ -290,7 +290,10 @@ class LogFollower {
     }
   }
 
-  /** Sets one timer for the next due event of the follower and of the source. */
+  /**
+   * Sets one timer for the next due event of two state machines: the follower, which fetches log entries, and the
+   * source, which serves them to other peers.
+   */
   #schedule(): void {
     this.#timer?.cancel()
     const { clock } = this.#ports

@@ -48,7 +48,8 @@ export class LogWriter {
     const first = this.#first
     if (first.length === 0) return
     this.#store.write(first, true, ({ ok }) => {
-      // After a failure the initial records stay, and are included in the log's first write.
+      // If this write fails, the Raft log's initial records stay pending, and are included in the log's first regular
+      // write.
       if (ok && this.#first === first) this.#first = []
     })
   }

@@ -12,15 +12,19 @@ import type { Message } from '../../../protocols/raft/messages.ts'
  * exceeds the delay of messages in flight, and the time that followers take to notice a lost leader.
  */
 export const LED_MS = 5_000
-/** After a longer silence from the lower generation, the wait for LED_MS starts over. */
+/**
+ * If the rival generation of the log with the lower number is silent for longer than this, the wait for LED_MS starts
+ * over.
+ */
 const SILENT_MS = 30_000
 
 export class LowerGeneration {
   #led = { generation: 0, sinceMs: 0, lastMs: -Infinity }
 
   /**
-   * Records a message of a lower, registered generation.
-   * @returns Whether this log should be given up for that generation.
+   * Records a Raft message from a lower generation of the group that the mesh has registered. Each recovery of a group
+   * starts a new generation.
+   * @returns Whether this peer's log should be given up for that generation.
    */
   hear({ generation, kind, term }: Message, nowMs: number): boolean {
     const isTold = kind === 'MsgAppResp' && term === 0

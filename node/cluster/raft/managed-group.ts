@@ -48,7 +48,7 @@ export type Dependencies = {
   readonly nameOf: (peer: PeerId) => string
   /** Whether other peers may learn of this peer's log of the group. */
   maySend(group: string): boolean
-  /** How old the state is, as reported by the peer from which the log is followed. */
+  /** How old the group's replicated state is, as reported by the peer from which this peer gets the log. */
   followedMs(group: string): number
   /**
    * On the leader, returns the newest feature level known to all reachable peers that follow the log without being
@@ -208,9 +208,9 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   }
 
   /**
-   * Members of an older generation may have a leader of their own, and no member in common with this generation:
-   * neither would ever hear of the other. So the leader of a recovered group announces its generation to each connected
-   * peer that has not presented its grants.
+   * Members of an older generation of the log may have a leader of their own, and no member in common with this
+   * generation: neither would ever hear of the other. So the leader of a recovered group announces its generation to
+   * each connected peer that has not yet reported its grants (its rights to run VMs).
    */
   announceGeneration(): void {
     if (this.role !== 'leader') return

@@ -30,7 +30,7 @@ export class SoleVoterBackup {
   #changeIndex: number
   /** Index of the newest backup since this peer started. */
   #backedUpIndex = -1
-  /** The delay between the first entry that the backup lacks and the next backup. */
+  /** The delay between the first Raft log entry that the backup of the group's state lacks and the next backup. */
   #waitMs = COPY_MS
   #timer: Timer | undefined
 
@@ -41,7 +41,7 @@ export class SoleVoterBackup {
     this.#changeIndex = entries.findLast(({ kind }) => kind === 'configuration')?.index ?? snapshot.index
   }
 
-  /** Schedules a backup if one is due. It is called after entries were applied. */
+  /** Schedules a backup of the sole voter's Raft state if one is due. It is called after log entries were applied. */
   schedule(): void {
     if (this.#timer !== undefined || !this.#isDue()) return
     this.#timer = this.#ports.tasks.after(this.#waitMs, () => {
@@ -55,21 +55,22 @@ export class SoleVoterBackup {
     if (snapshot === undefined) return
     this.#backedUpIndex = snapshot.index
     this.#waitMs = COPY_MS * Math.max(1, Math.ceil(snapshot.data.length / MIB))
-    // The backup is not synced. The next synced write flushes it, and an older backup does no harm.
+    // The backup of the Raft group's state is not synced. The next synced write flushes it, and an older backup does no
+    // harm.
     this.#ports.store.write([copyOp(this.#group, this.#owner, snapshot)], false, () => {})
   }
 
   /**
-   * Returns the operations that delete the backup, if this write of the log invalidates it. They must go into the same
-   * batch as the write.
+   * Returns the operations that delete the backup of a sole voter's state, if this write of the log invalidates it.
+   * They must go into the same batch as the write.
    */
   dropped(effect: RaftEffect & { kind: 'store' }): Op[] {
     if (!invalidatesCopy(effect)) return []
     const changes = effect.entries.filter(({ kind }) => kind === 'configuration')
     this.#changeIndex = Math.max(effect.snapshot?.index ?? 0, ...changes.map(({ index }) => index))
     this.#backedUpIndex = -1
-    // The next backup is written without delay, because a damaged log without a backup is treated as if the group had
-    // several voters.
+    // The next backup of the Raft group's state is written without delay, because a damaged log without a backup is
+    // treated as if the group had several voters.
     this.#waitMs = 0
     this.#timer?.cancel()
     this.#timer = undefined

@@ -22,7 +22,7 @@ export type Ticked = {
 export class Ticker {
   readonly #clock: Clock
   readonly #core: Ticked
-  /** The core has counted ticks up to this time. */
+  /** The Raft core's ticks have been counted up to this time. */
   #countedMs: number
   #timer: Timer | undefined
   #wakesMs = Infinity
@@ -93,8 +93,8 @@ export class Ticker {
   }
 
   /**
-   * Returns the whole ticks since the core last counted. It corrects floating-point rounding, which could lose the tick
-   * that `sleep` has just waited for, so that the timer would be set for the same moment again.
+   * Returns the whole ticks since the Raft core's clock was last advanced. It corrects floating-point rounding, which
+   * could lose the tick that `sleep` has just waited for, so that the timer would be set for the same moment again.
    */
   #passed(): number {
     const nowMs = this.#clock.nowMs()

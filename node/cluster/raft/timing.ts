@@ -196,7 +196,8 @@ export class GroupTiming {
     this.#measuring ??= newMeasuring(nowMs)
     const voters = votersOf(this.#group.status().configuration)
     const followers = voters.filter((voter) => voter !== this.#group.member)
-    // Comparing the times keeps the proposal of a new timing out of the Raft step that elects this leader.
+    // The condition on `nowMs` keeps this leader from proposing a new heartbeat interval and election timeout within
+    // the Raft step that elects it.
     const isDefault = this.#group.timing === undefined && nowMs > this.#sinceMs
     const hasPairs = (): boolean => this.#failover()?.hasPairs() === true
     if (isDefault && followers.length >= 2 && hasPairs())

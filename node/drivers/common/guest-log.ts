@@ -35,7 +35,10 @@ async function following(folder: MachineFolder, { offset, mark }: Position): Pro
   return partOf(bytes, mark.length, offset - mark.length, size > offset + PART_BYTES_MAX)
 }
 
-/** Searches all files for a position, which is needed after serial.log was rotated or the VM has moved. */
+/**
+ * Searches all files of a VM's serial log for a read position, which is needed after serial.log was rotated or the VM
+ * has moved.
+ */
 async function found(folder: MachineFolder, { mark }: Position): Promise<LogPart | undefined> {
   if (mark.length === 0) return undefined
   const { bytes, serialAt } = await wholeLog(folder)
@@ -66,8 +69,8 @@ async function wholeLog(folder: MachineFolder): Promise<{ bytes: Buffer; serialA
 }
 
 /**
- * How much of the end of serial.log is searched. The keeper rotates the file at 8 MiB, but older positions are of no
- * interest.
+ * How much of the end of serial.log is searched. The keeper (the guest's parent process) rotates the file at 8 MiB, but
+ * older positions are of no interest.
  */
 const SERIAL_BYTES_MAX = 2 * 1024 * 1024
 

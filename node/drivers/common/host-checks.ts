@@ -6,7 +6,7 @@ import { clean, shortened } from '../../base/text.ts'
 
 /** The states for the exit statuses 0, 1 and 2. Any other result says nothing about the hardware. */
 const STATES = ['ok', 'warning', 'critical'] as const
-/** The timeout of a check. A dying disk can block a program for minutes. */
+/** The timeout of a program that checks the host's hardware. A dying disk can block a program for minutes. */
 const RUN_MS = 60_000
 const OUTPUT_BYTES_MAX = 64 * 1024
 
@@ -50,7 +50,7 @@ async function check(argv: readonly string[], signal: AbortSignal): Promise<Omit
   try {
     const terms = { timeoutMs: RUN_MS, outputBytesMax: OUTPUT_BYTES_MAX, hasOwnGroup: true, signal }
     const { output, status } = await runForStatus(argv, terms)
-    // The performance data after `|` is dropped.
+    // The performance data that a Monitoring Plugin prints after `|` is dropped.
     const [line = ''] = output.trim().split(/[|\r\n]/)
     const why = shortened(clean(line.trim()), 160) || `it ended with status ${status}`
     return { state: STATES[status] ?? 'unknown', why }

@@ -43,7 +43,10 @@ const recordSchema = z.object({
   /** Whether the container counts as stopped, and only has its disks mounted for `vm cp`. */
   isIdle: z.boolean().optional(),
   startedAt: z.string(),
-  /** The disks whose base is served by a process, because the guest started before the base was completely written. */
+  /**
+   * The disks whose backing file is served by a process, because the guest started before that file was completely
+   * written.
+   */
   served: z.array(z.object({ index: z.int(), base: z.string(), socket: z.string().optional() })).optional(),
   /** The user and the folders of a confined QEMU. Absent if QEMU runs as the peer's user. */
   confinement: confinementSchema.optional(),
@@ -79,7 +82,7 @@ export type MachineRecord = z.infer<typeof recordSchema>
 const SOCKET_PATH_BYTES_MAX = 107
 /** The timeout for running flock. A busy host may need seconds to start a process. */
 const LOCK_MS = 10_000
-/** The exit status of a keeper, and of flock, when another process holds the lock. */
+/** The exit status of a keeper (a guest's parent process), and of flock, when another process holds the VM's lock file. */
 export const LOCK_HELD = 75
 
 export type MachineFolder = {
@@ -207,8 +210,8 @@ export async function closeRecord(folder: MachineFolder): Promise<void> {
 export type Processes = { readonly keeper: ProcessId; readonly guest: ProcessId }
 
 /**
- * Reads the process ids that the keeper has recorded. Returns undefined if there are none, or they are from an earlier
- * boot.
+ * Reads the process ids that the keeper (the guest's parent process) has recorded. Returns undefined if there are none,
+ * or they are from an earlier boot.
  */
 export async function readProcesses(folder: MachineFolder): Promise<Processes | undefined> {
   const [text, boot] = await Promise.all([
@@ -225,17 +228,20 @@ export async function readProcesses(folder: MachineFolder): Promise<Processes | 
   }
 }
 
-/** The guest's exit status; undefined when the keeper did not write it, because it was killed. */
+/**
+ * Reads the guest's exit status. It is undefined if the keeper, the guest's parent process, was killed and so did not
+ * write it.
+ */
 export async function readExit(folder: MachineFolder): Promise<number | undefined> {
   const text = (await readText(folder.file('exit')))?.trim() ?? ''
   return /^\d+$/.test(text) ? Number(text) : undefined
 }
 
 /**
- * Withdraws the permit of an earlier start, so that a keeper that has not started its guest yet cannot do so any more.
- *
- * @returns True if no guest of the VM runs or can still start. False if a keeper or guest still holds the lock after
- * `waitSeconds`.
+ * Deletes the permit file of an earlier start, so that a keeper (a guest's parent process) that has not started its
+ * guest yet cannot do so any more.
+ * @returns True if no guest of the VM runs or can still start. False if a keeper or guest still holds the VM's lock
+ * file after `waitSeconds`.
  */
 export async function revokePermit(folder: MachineFolder, waitSeconds: number): Promise<boolean> {
   const lock = ['-w', String(waitSeconds), '-E', String(LOCK_HELD), folder.file('lock')]
@@ -243,7 +249,10 @@ export async function revokePermit(folder: MachineFolder, waitSeconds: number): 
   return code === 0
 }
 
-/** The last `bytes` of a log, including what the keeper moved to LOG.1; empty when there is no log. */
+/**
+ * Returns the last `bytes` of a log file, including what the keeper (the guest's parent process) moved to LOG.1. The
+ * result is empty when there is no log.
+ */
 export async function readTail(path: string, bytes: number): Promise<string> {
   const tail = (await readPart(path, bytes)).bytes
   const older =

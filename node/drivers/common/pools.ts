@@ -30,8 +30,8 @@ import { writeProbe } from '../../../storage/files/system/write-probe.ts'
 import { because, type Reason } from '../../../protocols/causes.ts'
 
 /**
- * `lookMs` is the interval of probes, each of which syncs a write. `hangMs` is their timeout, because a busy disk may
- * take many seconds. `startMs` is how long the peer's start waits for a probe.
+ * `lookMs` is the interval between probes of a storage pool, each of which syncs a write. `hangMs` is their timeout,
+ * because a busy disk may take many seconds. `startMs` is how long the peer's start waits for a probe.
  */
 const TIMES = { lookMs: 10_000, hangMs: 30_000, startMs: 10_000 }
 /**
@@ -176,7 +176,7 @@ export class Pool implements Mount {
    */
   async open(load: () => Promise<void>): Promise<void> {
     this.#load = load
-    // Two probes may be needed, because the first may have begun before `load` was set.
+    // Two probes of the storage pool may be needed, because the first may have begun before `load` was set.
     for (let looks = 0; looks < 2 && this.#load === load && !this.isUnknown; looks++)
       await this.#lookBriefly()
   }
@@ -237,8 +237,8 @@ export class Pool implements Mount {
     const vms = this.contents.flatMap((path) => /^vms\/(.+)/.exec(path)?.[1] ?? [])
     const away = this.isAway && { away: { why: 'is being read', ...this.#fault, link } }
     const other = this.#sharesWith()
-    // A shared pool's capacity counts if the operator has allowed the sharing and set a capacity, which divides the
-    // file system.
+    // The capacity of a storage pool that shares a file system with another pool counts if the operator has allowed the
+    // sharing and set a capacity, which divides the file system.
     const isCounted = other === '' || (this.#mayShare && this.#terms.capacity !== undefined)
     const shares = !isCounted && { shares: { with: other, mark: this.#mayShare ? '' : `${link}.shared` } }
     const used = { vms, hasDisks: this.contents.length > 0, hasChunks: this.#hasChunks }

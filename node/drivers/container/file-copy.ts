@@ -15,11 +15,11 @@ import { enter } from './access.ts'
 import type { Container } from './container.ts'
 
 /**
- * A copy fails after this long without data in either direction, because a stopped container cannot start during the
- * copy.
+ * A file copy by `vm cp` fails after this long without data in either direction, because a stopped container cannot
+ * start during the copy.
  */
 const SILENT_MS = 120_000
-/** The time that a cancelled copy gets to delete its partial files before it is killed. */
+/** The time that a cancelled `vm cp` gets to delete its partial files before it is killed. */
 const CLEAN_UP_MS = 30_000
 const TMPFS = 0x01021994
 const OVERRIDES = '+dac_override,+fowner'

@@ -64,7 +64,7 @@ export function runcConfig(
   const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
     .split(' ')
     .map((each) => `CAP_${each}`)
-  // The supervisor replaces -1 with the start of the free id range that it has claimed.
+  // The container's supervisor replaces -1 with the start of the free range of user and group ids that it has reserved.
   const ids = [{ containerID: 0, hostID: -1, size: IDS.size }]
   const limit = spec.memoryMiB * MIB
   return {

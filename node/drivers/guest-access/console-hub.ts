@@ -78,7 +78,8 @@ export class ConsoleHub {
       if (seat.early.length > GUEST_WINDOW_BYTES + GUEST_DATA_BYTES_MAX) stream.close()
       return
     }
-    // Input from watchers other than the typist is dropped, so that two people do not write into one command.
+    // Only one watcher of the console may type. Input from the others is dropped, so that two people do not write into
+    // one command.
     if (seat === undefined || seat !== this.#typist || this.#wire === undefined)
       return stream.used(bytes.length)
     if (!seat.hasTyped) seat.onTyped()

@@ -17,7 +17,7 @@ import type { GuestPort } from '../guest-port.ts'
 type Ports = {
   readonly transport: Transport
   readonly guests: GuestPort
-  /** This host's name, for the note in a moved log. */
+  /** This host's name, for the note in a serial log that has moved with its VM. */
   readonly name: string
   readonly wallMs: () => number
 }
@@ -45,7 +45,7 @@ export class MovedLogs {
     })
   }
 
-  /** Fetches the log from the VM's earlier host. Calls `done` once the log is here or is known to be unavailable. */
+  /** Fetches the VM's serial log from its earlier host. Calls `done` once the log is here or is known to be unavailable. */
   fetch(vm: VmId, epoch: Epoch, done: () => void): void {
     if (!hasMoved(epoch)) return done()
     const waiting = this.#fetching.get(vm)
@@ -100,7 +100,10 @@ export class MovedLogs {
   }
 }
 
-/** Returns whether a VM may have had another host. A VM with its first home and placement is still where it was created. */
+/**
+ * Returns whether a VM may have had another host. If the counters in its epoch for its site (`home`) and its host
+ * (`placement`) have their first values, the VM is still where it was created.
+ */
 const hasMoved = ([, home, , placement]: Epoch): boolean => home > 1 || placement > 1
 
 function readAnswer(frame: Uint8Array): { host: string; log: Uint8Array } | undefined {

@@ -17,7 +17,7 @@ import {
 } from './protocol.ts'
 
 export type Program = {
-  /** Asks the program for its abilities. A failure of the program is reported in `lacks`. */
+  /** Asks the driver program for its abilities. A failure of the program is reported in `lacks`. */
   describe(): Promise<Description>
   /** Returns one report for each workload, in the same order. A workload that the program did not report is `unknown`. */
   inspect(workloads: readonly Subject[]): Promise<Report[]>

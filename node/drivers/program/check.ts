@@ -28,7 +28,7 @@ type CheckOptions = {
   readonly spec: VmSpec
   /** Asks whether the check may use an existing workload. It is called when the settings name such a workload. */
   mayUseExisting(): Promise<boolean>
-  /** Ends the check after the call in progress. */
+  /** Ends the check of the driver program once the current call to that program has returned. */
   readonly signal: AbortSignal
   readonly lookMs?: number
 }
@@ -152,8 +152,8 @@ class Trial {
     const { program, signal, spec } = this.#terms
     const driver = await this.#opened()
     const { guests } = driver
-    // The check polls the program before each `inspect`. A peer does not wait for that poll, and reports the workloads
-    // as unknown meanwhile.
+    // This contract test polls the driver program before each `inspect`. A peer does not wait for that poll, and
+    // reports the workloads as unknown meanwhile.
     const inspect = async () => {
       await driver.look()
       return toPromise(guests.inspect.bind(guests))

@@ -20,18 +20,21 @@ import type { Description, Report } from './protocol.ts'
 import { Workload } from './workload.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 
-/** The interval at which the program is polled. It gives two polls for each sample of the load history. */
+/**
+ * The interval at which the operator's driver program is polled. It gives two polls for each sample of the load
+ * history.
+ */
 const LOOK_MS = 5_000
 /**
- * The number of polls between two `describe` calls (one minute), as long as the program reports no missing
- * prerequisite.
+ * The number of polls of the driver program between two calls of its `describe` (one minute), as long as the program
+ * reports no missing prerequisite.
  */
 const DESCRIBE_LOOKS = 12
 
 const PAST = { pause: 'paused', resume: 'resumed', reset: 'reset' } as const
 
 export type ProgramDriver = Driver & {
-  /** Polls the program at once for the state of its workloads. */
+  /** Polls the operator's driver program at once for the state of its workloads. */
   look(): Promise<void>
   /** Stops polling. The workloads keep running. */
   close(): Promise<void>
@@ -92,8 +95,8 @@ export async function openProgram({
       const grant = granted?.of(vm)
       if (grant === undefined) continue
       const workload = workloadOf(vm, grant)
-      // A stopped workload follows its grant's epoch. Under an older epoch it would be killed if it were started
-      // outside Godwit.
+      // A stopped workload takes on the ownership epoch of its grant (this host's permission to run it). Under an older
+      // epoch it would be killed if it were started outside Godwit.
       if (!workload.note.isAlive) workload.note = { ...workload.note, epoch: grant.epoch }
     }
     return [...workloads.values()].filter(isManaged)

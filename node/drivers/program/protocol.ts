@@ -71,7 +71,7 @@ export const inspected = z.object({
 export type Description = z.infer<typeof described>
 export type Report = z.infer<typeof inspected>['workloads'][number]
 
-/** The description of a workload that is passed to the program. */
+/** The description of a workload that is passed to the driver program. */
 export type Subject = {
   readonly id: string
   readonly name: string

@@ -34,7 +34,7 @@ export class Workload {
   readonly vm: VmId
   note: Note
   machine: Machine | undefined
-  /** The program's latest report about this workload. */
+  /** The driver program's latest report about this workload. */
   report: Report | undefined
   readonly #ports: Ports
   readonly #inTurn = turns()
@@ -102,7 +102,7 @@ export class Workload {
       }
       await this.#stopping?.call.catch(() => {})
       await this.#resize(spec)
-      // The record is written first, so that a full disk fails the start before anything is created.
+      // The workload's record is written first, so that a full disk fails the start before anything is created.
       await this.#write({ epoch, spec: writeSpec(spec) })
       let report = await this.#ask()
       if (report.state === 'absent') {

@@ -7,7 +7,10 @@ import { qemuFailure } from '../common/failures.ts'
 import { queuesOf } from './layouts/buses.ts'
 import type { QemuMachine } from './machine.ts'
 
-/** A machine lists this feature in `cards` if its NICs have one queue, although its layout gives them more. */
+/**
+ * A machine lists this feature in `cards` if its NICs have one queue, although the version of its virtual hardware (its
+ * layout) gives them more.
+ */
 const ONE_QUEUE = 'one-queue'
 
 /**

@@ -21,8 +21,8 @@ type File = { readonly name: string; readonly content: Uint8Array }
 const NO_USER_DATA = '#cloud-config\n{}\n'
 /**
  * Vendor data that makes cloud-init set up the network at every boot. By default it does so only at the first boot, and
- * a NIC that `vm set` adds stays down. Guests of layouts 1 and 2 do not get this data, because their operators were
- * told to change addresses inside the guest. User data can override it.
+ * a NIC that `vm set` adds stays down. Guests with version 1 or 2 of the machine's hardware layout do not get this
+ * data, because their operators were told to change addresses inside the guest. User data can override it.
  */
 const NETWORK_AT_EACH_BOOT = '#cloud-config\nupdates: { network: { when: [boot-new-instance, boot] } }\n'
 

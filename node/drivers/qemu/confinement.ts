@@ -304,9 +304,9 @@ async function tpmViews({ tpm }: MachinePaths, user: number): Promise<Shown[]> {
 }
 
 /**
- * Returns the mounts through which QEMU sees its bases. A base that is served over NBD changes its socket and gets its
- * file later. For such a base, the folder with the hard links that the peer gives to QEMU is mounted in place of the
- * folder of the bases.
+ * Returns the mounts through which QEMU sees its bases, the backing files of its disks. A base that is served over NBD
+ * changes its socket and gets its file later. For such a base, the folder with the hard links that the peer gives to
+ * QEMU is mounted in place of the folder of the bases.
  */
 async function baseViews(confinement: Confinement, { disks }: QemuMachine): Promise<Shown[]> {
   const views: Shown[] = []

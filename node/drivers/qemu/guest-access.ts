@@ -134,7 +134,8 @@ export async function openConsole(
   shown = (log: string): string => log,
 ): Promise<ConsoleWire> {
   const socket = await connectTo(await deviceOf(folder, vm, 'console'))
-  // Output since the connection is in both the socket and the log, so the overlap is removed below.
+  // The guest's output since connecting is in both the console's socket and the serial log, so the overlap is removed
+  // below.
   const recent = Buffer.from(shown((await readLog(folder, '')).text))
   const wire = wireOf(socket)
   let isFirst = true

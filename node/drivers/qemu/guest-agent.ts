@@ -28,8 +28,8 @@ const ANSWER_MS = 60_000
 /** The idle time after which the connection is closed, because QEMU serves only one client at a time. */
 const IDLE_MS = 2_000
 /**
- * The time from the first byte of a late answer until its connection is closed. It allows for an answer to an earlier
- * client that comes first.
+ * The time from the first byte of a guest agent's late answer until its connection is closed. It allows for an answer
+ * to an earlier client that comes first.
  */
 const LATE_MS = 10_000
 

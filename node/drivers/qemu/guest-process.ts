@@ -22,8 +22,8 @@ const CHECK_MS = 1_000
  */
 const SKIPPED_CHECKS_MAX = 9
 /**
- * The time to wait for a guest's exit status. The keeper writes it right after the guest has ended, but a killed keeper
- * never does.
+ * The time to wait for a guest's exit status. The keeper, the guest's parent process, writes it right after the guest
+ * has ended, but a killed keeper never does.
  */
 const EXIT_MS = 2_000
 /** The time to wait for a killed process to exit. It may still have to write out memory, or wait for a disk. */
@@ -55,7 +55,10 @@ type Owner = {
 }
 
 export class GuestProcess {
-  /** Settles when the process is gone and its keeper had time to write the exit status. Never settles after `close`. */
+  /**
+   * Settles when the QEMU process is gone and its keeper (its parent process) had time to write the exit status. Never
+   * settles after `close`.
+   */
   readonly ended: Promise<void>
   readonly #folder: MachineFolder
   readonly #record: Started
@@ -83,8 +86,8 @@ export class GuestProcess {
   }
 
   /**
-   * The fence state from the last `readFence`. A frozen QEMU answers nothing, but executes the commands that it was
-   * sent once it is thawed.
+   * The state of the fence, which freezes the guest when its lease ends, from the last `readFence`. A frozen QEMU
+   * answers nothing, but executes the commands that it was sent once it is thawed.
    */
   get fence(): FenceState {
     return this.#fence

@@ -49,7 +49,10 @@ import type { Devices } from './devices/on-demand.ts'
 
 /** The timeout for a new QEMU to answer on QMP. QEMU opens that socket before it initialises its devices. */
 export const READY_MS = 15_000
-/** The time to wait for a machine's lock. The keeper of a guest that has ended normally releases it within milliseconds. */
+/**
+ * The time to wait for a machine's lock. After a guest has ended, its parent process (the keeper) normally releases the
+ * lock within milliseconds.
+ */
 export const LOCK_SECONDS = 5
 
 type StartOptions = {
@@ -93,8 +96,8 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
   })
   if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
   const token = randomUUID()
-  // The control group's name is unique to this start, because the keeper of an earlier start may still be removing its
-  // own group.
+  // The control group's name is unique to this start, because the keeper (the guest's parent process) of an earlier
+  // start may still be removing its own group.
   const group = await makeGroup(`godwit-${vm}-${token.slice(0, 8)}`)
   const cgroup = 'folder' in group ? group.folder : ''
   if ('why' in group) onLack('guests have no control group', group.why)

@@ -458,7 +458,7 @@ export class Guest {
   async #stopCpus(first: 'system_wakeup' | 'cont' = 'system_wakeup'): Promise<void> {
     const qmp = await this.process.connected()
     this.#isInTransit = true
-    // QEMU refuses to wake a guest that is not suspended.
+    // An error of `system_wakeup` is ignored, because QEMU refuses to wake a guest that is not suspended.
     const passed = qmp.execute(first).catch((error: unknown) => {
       if (first === 'cont') throw error
     })

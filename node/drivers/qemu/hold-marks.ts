@@ -39,7 +39,8 @@ export const isMarked = async (marks: Marks, mark: Mark): Promise<boolean> =>
 
 export async function continueCpus(qmp: Qmp, marks: Marks): Promise<void> {
   if (!(await isMarked(marks, 'stopped'))) return
-  // A migration may still be saving the guest's memory to the peer.
+  // Any migration is cancelled first, because the snapshot may still be using one to save the guest's memory to the
+  // peer.
   await cancelMigration(qmp)
   if (['paused', 'postmigrate'].includes(await statusOf(qmp))) await qmp.execute('cont')
   await rm(markPath(marks, 'stopped'), { force: true })

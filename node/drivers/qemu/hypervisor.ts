@@ -204,7 +204,8 @@ export class QemuHypervisor implements Guests<DiskFile> {
         `its QEMU runs as process ${processes.guest.pid}, but ${folder.file('machine.json')} is damaged`,
       )
     }
-    // A start may still be in progress, because the keeper takes the lock before it records the process ids.
+    // The guest's start may still be in progress, because its parent process (the keeper) takes the machine folder's
+    // lock before it records the process ids.
     await waitFor(`the start of ${record.name}`, READY_MS, async () => {
       processes ??= await readProcesses(folder)
       return processes !== undefined || revokePermit(folder, 0)
@@ -487,7 +488,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
 
 /**
  * Classifies QEMU's exit status as a shell reports it: 0 after a shutdown or SIGTERM, and 128 + 9 after SIGKILL. The
- * status is missing if the keeper was killed, which also kills the guest.
+ * status is missing if QEMU's parent process (the keeper) was killed, which also kills the guest.
  */
 const exitReason = (status: number | undefined, isTerminated: boolean): 'shutdown' | 'killed' | 'crashed' => {
   if (status === 0) return isTerminated ? 'killed' : 'shutdown'

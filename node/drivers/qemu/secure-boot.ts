@@ -19,7 +19,10 @@ const SWITCHES = ['SecureBootEnable', 'CustomMode']
 /** EDK2's store of authenticated variables follows the header of a firmware volume. */
 const STORE = { at: 72, sizeAt: 88, first: 100, guid: '782cf3aa7b949a43a1802e144ec37792' }
 const HEADER = { bytes: 60, magic: 0x55aa, state: 2, attributes: 4, nameBytes: 36, dataBytes: 40, vendor: 44 }
-/** The states in which a variable is valid. A variable that is being replaced counts until its successor is complete. */
+/**
+ * The states in which a UEFI variable is valid. A variable that is being replaced counts until its successor is
+ * complete.
+ */
 const STATE = { added: 0x3f, beingReplaced: 0x3e }
 /**
  * The attributes of the UEFI variable that records that Godwit has turned Secure Boot on: non-volatile, and hidden from

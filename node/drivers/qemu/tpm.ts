@@ -1,7 +1,7 @@
 /**
  * Runs swtpm as a guest's TPM. swtpm is a child of QEMU, with the same user, mount namespace and control group, and the
  * kernel kills it when QEMU ends. The two processes share a socket pair, so no other process can reach the TPM. swtpm
- * inherits the keeper's lock, so two instances never share a state.
+ * inherits the lock of the keeper (QEMU's parent process), so two instances never share a state.
  */
 import type { Arch } from '../../vm/hardware.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Decides whether the kernel may move a guest's packets (vhost-net). Up to layout 3 a NIC has every feature that its
- * host supports, and an older kernel cannot take over a guest that uses a newer feature. QEMU's own backend can, so it
- * serves such a guest until its next start.
+ * Decides whether the kernel may move a guest's packets (vhost-net). Up to version 3 of the machine's hardware layout,
+ * a NIC has every feature that its host supports, and an older kernel cannot take over a guest that uses a newer
+ * feature. QEMU's own backend can, so it serves such a guest until its next start.
  */
 import { constants } from 'node:fs'
 import { access } from 'node:fs/promises'

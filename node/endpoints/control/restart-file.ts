@@ -58,7 +58,8 @@ export function endLostRestarts(peer: Peer, dataDir: string, log: Log): { stop()
     isAsking = true
     peer.ask('peer.drain', { name: 'self', undo: true, dryRun: false }, (outcome) => {
       isAsking = false
-      // After a failure, such as a missing leader, the next check retries.
+      // If ending this peer's drain has failed, for example for lack of a leader, the next check of restart.json
+      // retries.
       if (!outcome.ok) return
       log.info(
         { pid: holder.pid },

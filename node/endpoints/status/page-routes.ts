@@ -19,7 +19,7 @@ import { draw } from './page/parts.ts'
  * than one.
  */
 const LOOK_MS = 2_000
-/** The most pages that can be open at once. Each page holds a connection. */
+/** The most status pages that can be open in browsers at once. Each page holds a connection. */
 const READERS_MAX = 64
 
 type Fail = (c: Context, failure: Failure) => Response

@@ -90,7 +90,10 @@ export function unkept(backups: readonly Backup[], keep: string, doubted?: Reado
   return expired
 }
 
-/** Returns the time between two backups. A schedule's own count of time limits it, because that count never jumps. */
+/**
+ * Returns the time between two backups. For scheduled backups it is at most the time that their schedule has counted,
+ * because that count never jumps as a wall clock can.
+ */
 function timeBetween(earlier: Backup, later: Backup): number {
   const datedMs = elapsedMs(earlier.point.atMs, later.point.atMs)
   if (earlier.schedule === undefined || later.schedule === undefined) return datedMs

@@ -30,8 +30,8 @@ import type { Context, Handlers } from './context.ts'
  */
 const POINT_KEEP_MS = 6 * 3_600_000
 /**
- * The timeout for a capture on another host. It matters only if the request is lost, because the host itself aborts a
- * capture that stalls.
+ * The timeout for another host to capture a VM's disks for a backup. It matters only if the request is lost, because
+ * the host itself aborts a capture that stalls.
  */
 const CAPTURE_MS = 7 * 86_400_000
 /** The interval at which the VM's host is polled for the progress of its capture. */
@@ -65,7 +65,10 @@ export const BACKUP_CREATION = {
     captureSoon(context, undefined, params.name, orderOf(params.freeze)),
 } satisfies Handlers
 
-/** Returns the backups that a VM's next backup follows. Its first backup follows those of its twins and namesakes. */
+/**
+ * Returns the backups that a VM's next backup follows. Its first backup follows those of the same machine under other
+ * VM ids, and those of VMs with the same name.
+ */
 export function* predecessors(context: Context, place: string, vm: Named): Routine<readonly Backup[]> {
   const own = yield* repositoryAt(context, place).list(vm.id)
   if (own.backups.length > 0) return own.backups

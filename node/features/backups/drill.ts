@@ -28,7 +28,10 @@ const RUN_MS = 20_000
 const AGAIN_MS = 2_000
 /** How long a drill waits for the deletion of its VMs. The site may have to regain disk space or a majority first. */
 const CLEAN_UP_MS = 86_400_000
-/** How long a cancelled drill waits for that deletion. A guest that ignores its power button is killed after a minute. */
+/**
+ * How long a cancelled restore drill waits for the deletion of its VMs. A guest that ignores its power button is killed
+ * after a minute.
+ */
 const CANCELLED_MS = 90_000
 
 type Order = { readonly path: string; readonly check?: string | undefined }
@@ -79,7 +82,10 @@ function* testBackup(context: Context, job: Job, place: string, backup: Backup, 
 export const drillName = ({ id, subject }: Pick<JobView, 'id' | 'subject'>): string =>
   `${subject.slice(0, 32)}-drill-${id.slice(-8).toLowerCase()}`
 
-/** Has a drill's VMs deleted, and waits for that. The deletion continues if the job stops waiting. */
+/**
+ * Has the VMs of a drill (a test restore of a backup) deleted, and waits for that. The deletion continues if the job
+ * stops waiting.
+ */
 export function* cleanUpDrill(context: Context, job: Job): Routine {
   const isDone = (): boolean => context.vms.pendingWork.proposals().every(({ origin }) => origin !== job.id)
   releaseProposals(context, job.id)

@@ -1,6 +1,6 @@
 /**
- * Recreates a VM that is gone, from a backup that restore.ts has read. The new VM is a twin of the original
- * (node/vm/twins.ts).
+ * Recreates a VM that is gone, from a backup that restore.ts has read. The new VM is a twin of the original, which
+ * means that it has the same machine identity (node/vm/twins.ts).
  */
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
@@ -52,7 +52,7 @@ export const BACKUP_REVIVAL = {
     refuseIf(whyNotRestored(context, point) ?? whyNotNamed(context, name))
     const started = yield* startJob(context, { kind: 'backup-restore', subject: name }, function* (job) {
       yield* pullPoint(context, job, point, [holder])
-      // Another command may have brought the VM back during the download.
+      // Checks that the VM does not already run, because another command may have brought it back during the download.
       yield* claimMachine(context, job, { id, name })
       return yield* reviveHere(context, job, point, start)
     })

@@ -32,7 +32,10 @@ import type { Context, Handlers } from './context.ts'
 
 const TICK_MS = 1_000
 const JOB_LOOK_MS = 200
-/** The interval at which the repository is checked while a drill runs, or waits for another drill. */
+/**
+ * The interval at which the backup repository is checked while a drill (a test restore) runs, or waits for another
+ * drill.
+ */
 const DRILL_LOOK_MS = 60_000
 
 /**
@@ -42,7 +45,7 @@ const DRILL_LOOK_MS = 60_000
 export const BACKUP_REQUESTS: Loop<Context> = {
   name: 'backup-requests',
   on: 'every-peer',
-  // After the last backup rule is removed, `isAsking` causes one more pass, which clears that rule's faults.
+  // After the last backup rule is removed, `isAsking` makes this loop run once more, which clears that rule's faults.
   due: (context) => context.backupTurns.isAsking || rulesHere(context).length > 0,
   delayMs: TICK_MS,
   *run(context) {
@@ -107,7 +110,7 @@ export const SCHEDULED_BACKUPS: Loop<Context> = {
   },
 }
 
-/** Makes a backup or starts a drill, whichever is due. Returns the time until the next check. */
+/** Makes a backup or starts a drill (a test restore), whichever is due. Returns the time until the next check. */
 function* tend(context: Context, subject: DueTurn): Routine<number> {
   const { rule, turn, vm } = subject
   const repository = repositoryAt(context, rule.to)

@@ -123,8 +123,8 @@ function ofNamedVm(
   if (renamed.length === 0 && (vms.every((vm) => own.includes(vm)) || isSuccession(all, vms)))
     return backupsIn(all, vms)
   if (own.length > 0 && site !== undefined) return backupsIn(all, own)
-  // This site's VMs are listed first. The error suggests its first choice, which must not lead an operator to another
-  // site's VM.
+  // This site's VMs are listed first, because the error for an ambiguous name suggests its first choice, which must not
+  // lead an operator to another site's VM.
   const isFar = ({ backups }: Saved): number =>
     Number(backups.every((each) => each.site !== context.config.identity.siteName))
   const meant = [...vms, ...renamed].toSorted((a, b) => isFar(a) - isFar(b))
@@ -165,7 +165,7 @@ function checkNewest(backups: readonly Backup[], nowMs: number): void {
 
 /**
  * A selected backup. `site` is where its VM is or last was, or empty if that is unknown. `twins` lists the VM and those
- * of its twins that have backups.
+ * of its twins (VMs related to it by a fork or a restored backup) that have backups.
  */
 export type Chosen = { readonly backup: Backup; readonly site: string; readonly twins: readonly VmId[] }
 
@@ -177,7 +177,8 @@ export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
   const { backups, unreadable } = yield* repositoryAt(context, asked.path).list()
   const backup = yield* chooseBackup(context, backups, asked)
   const { id, vm } = backup.point
-  // Only the date in its id tells the age of a damaged record. If that date or the backup's is wrong, it may be newer.
+  // Only the date in its id tells the age of a damaged backup record. If that date or the chosen backup's date is
+  // wrong, the damaged record may be the newer one.
   const isAhead = isPostdated(backup.point.atMs, context.observation.time().latestMs)
   const newer = unreadable.find((record) => {
     const [, of = '', point = ''] = record.split('/')
@@ -225,8 +226,9 @@ const wasNamesakeElsewhere = (vm: Saved, name: string, vms: readonly Saved[]): b
   )
 
 /**
- * Returns whether `vm` is the present VM, or a twin that the present VM has replaced. A later fork at another site does
- * not count, since a cut-off site does not know that the fork exists.
+ * Returns whether `vm` is the present VM, or a VM that the present VM has replaced as its fork (a new VM in place of a
+ * lost one) or restored backup. A later fork at another site does not count, since a cut-off site does not know that
+ * the fork exists.
  */
 function isEarlierSelf(vm: Saved, present: FoundVm): boolean {
   const isForkElsewhere = vm.site !== present.site && isCreatedAfter(vm.id, present.id)

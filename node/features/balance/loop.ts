@@ -30,8 +30,8 @@ import type { Context } from './context.ts'
  */
 const SETTLE_MS = 10_000
 /**
- * After a change, a leader waits this many times as long as its last round took. That bounds the share of its time
- * spent on planning.
+ * After a change of the site's log, the leader waits this many times as long as its last round of planning took. That
+ * bounds the share of its time spent on planning.
  */
 const IDLE_TIMES = 20
 /**

@@ -118,7 +118,10 @@ function lostVm(context: Context, job: Job, point: Point): SiteVm {
   return vm
 }
 
-/** Waits until the VM has reached its wanted state on this host, under the grant with this `origin`. */
+/**
+ * Waits until the VM has reached its wanted state on this host, under the grant (permission to run here) from the
+ * failover that `origin` identifies.
+ */
 const untilTaken = (context: Context, vm: SiteVm, origin: string): Routine<JobResult> =>
   untilStarted(context, vm, () =>
     context.agreement.site.state.vms[vm.id] === undefined

@@ -103,7 +103,8 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   ports.transport.watch((peer, isUp) => {
     if (isUp && agreement.site.state.hosts[peer] !== undefined) host.renew()
   })
-  // The standby waits until no grant is being written, because such a grant may belong to a takeover.
+  // The standby waits until no grant (a record that lets this host run a VM) is being written, because such a grant may
+  // belong to a takeover.
   const isReady = (): boolean => vms.isSettled && !deps.isBlocked()
   deps.images.retention.register(() =>
     heldBy(agreement.site.state, self).copies.map((vm) => {
@@ -234,8 +235,8 @@ function forHost(ports: Ports, deps: Dependencies) {
 }
 
 /**
- * Returns why the site would lose its majority after a single failure, or undefined. The site must commit the takeover
- * without the VM's host, and the disarming without the standby.
+ * Returns why the site would lose its majority after a single failure, or undefined. The site must be able to commit a
+ * VM's takeover without the VM's host, and to turn off its automatic failover without the standby.
  */
 function whyNoMajority(deps: Dependencies, isUp: (voter: PeerId) => boolean): Reason | undefined {
   const { mesh, site } = deps.agreement

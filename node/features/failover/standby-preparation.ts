@@ -82,7 +82,7 @@ export const sentenceFor = ({ agreement }: Context, { why }: Reason<Words>): str
 
 /**
  * Returns a port conflict with an older VM that this standby would take over too. Two VMs of one host can share a port
- * while the change of one VM waits for its next start. The older VM stays armed.
+ * while the change of one VM waits for its next start. The older VM keeps its automatic failover.
  */
 function whyNotBoth({ agreement, config }: Context, vm: SiteVm): Reason | undefined {
   const older = heldBy(agreement.site.state, config.identity.peer).copies.filter(
@@ -93,7 +93,8 @@ function whyNotBoth({ agreement, config }: Context, vm: SiteVm): Reason | undefi
 
 function isStandby({ agreement, config, vms }: Context, id: VmId): boolean {
   const vm = agreement.site.state.vms[id]
-  // This host acts as standby only once its own earlier grant has ended, because that end deletes the VM's user data.
+  // This host acts as standby only once its own earlier grant (its right to run the VM) has ended, because that end
+  // deletes the VM's user data.
   return vm !== undefined && standbyOf(vm) === config.identity.peer && vms.grantOf(id) === undefined
 }
 
@@ -106,7 +107,8 @@ function supplyFor(context: Context, vm: SiteVm, userData: string | undefined): 
   const { copies } = context.pairs
   const supplies = suppliesAt(context)
   const copy = copies.of(vm.id)
-  // No images are fetched before the copy exists, because making the copy downloads the images of its disks.
+  // No images are fetched before the VM's synchronous copy exists, because making the copy downloads the images of its
+  // disks.
   const images =
     copy === undefined ? [] : [...imagesToStart(vm, copy.point.disks), copy.point.variables ?? []].flat()
   const of = JSON.stringify([vm.epoch, copy?.id, imagesOf(images), userData, specOf(vm).project])
@@ -165,8 +167,8 @@ function* supplyImages(context: Context, vm: SiteVm, supply: Supply, needed: Dis
 }
 
 /**
- * Deletes a VM's user data if this host stops being the standby before it has a copy. Otherwise the user data is
- * deleted together with the copy.
+ * Deletes a VM's user data if this host stops being the standby before it has a synchronous copy of the VM's disks.
+ * Otherwise the user data is deleted together with the copy.
  */
 function* deleteUnlessCopied(context: Context, id: VmId): Routine {
   const { agreement, config, pairs, ports, vms } = context

@@ -15,7 +15,10 @@ import { isSmallVm } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** A download or a capture. It outlasts the request that starts it, and the leader asks again until it has ended. */
+/**
+ * A download of images or a capture of a VM's disks. It outlasts the request that starts it, and the site's leader asks
+ * again until it has ended.
+ */
 type Work = {
   readonly subject: string
   branch?: Branch<DiskState>
@@ -28,7 +31,10 @@ type Work = {
 const WAIT_MS = 2_000
 /** The recovery point before a shutdown is kept this long. It is needed only if the snapshot after it fails. */
 const POINT_KEEP_MS = 7 * 86_400_000
-/** The age at which a recovery point that no leader has collected is too old for an update. */
+/**
+ * The age at which a recovery point is too old for a fleet's update, if no leader of the site has picked up the result
+ * by then.
+ */
 const POINT_FRESH_MS = 60_000
 /** An update waits this long for another recovery point of its VM, before that counts as a failed attempt. */
 const TURN_MS = 60_000

@@ -7,7 +7,7 @@ export function* withInstalledChunks(
   { ports: { upgrades }, retention }: Context,
   download: Routine<unknown>,
 ): Routine {
-  // If this import fails, the whole release is downloaded.
+  // If the import of the installed release's files fails, the whole new release is downloaded.
   const imported = upgrades && (yield* attempt(waitFor<ImageId>((done) => upgrades.importInstalled(done))))
   const images = imported?.ok ? [imported.value] : []
   const use = retention.use(...images)

@@ -32,7 +32,7 @@ import { isOfHosts, UNSIGNED } from './rules/host-terms.ts'
 
 type Kept = Answer<'fleet.keep'>
 
-/** A peer answers `fleet.keep` when it has all images, or after this time. */
+/** A peer answers `fleet.keep` when it has fetched all images of the fleet's revision, or after this time. */
 const PROGRESS_MS = 1_000
 /** The timeout of `fleet.keep` allows for a dial over a link that the download fills. */
 const KEEP_MS = 10_000
@@ -148,8 +148,8 @@ function* publish(
 }
 
 /**
- * Chooses the peers that keep copies of a revision, each at a different other site. Unmetered sites come first, then
- * the sites that need the images soonest.
+ * Chooses the peers that keep copies of a fleet's revision, each at a different other site. Unmetered sites come first,
+ * then the sites that need the images soonest.
  */
 export function chooseHolders(
   context: Context,
@@ -189,7 +189,7 @@ function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revisio
   return yield* keep(context, file, [...new Set(holders.flat())], true)
 }
 
-/** Has peers fetch the revision, and adds up their progress. */
+/** Asks peers to fetch the fleet's revision, and adds up their progress. */
 export function* keepAt(
   context: Context,
   file: DiskImage,

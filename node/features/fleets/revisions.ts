@@ -117,7 +117,8 @@ class Revisions {
     if (!stored.ok) {
       yield* waitFor((done) => {
         const download = pull(
-          // The mesh leader's download ignores data budgets, because all waves wait until the leader has the revision.
+          // The mesh leader's download ignores data budgets, because all waves of the rollout wait until the leader has
+          // the fleet's revision.
           { images: [file], holders: this.holders(located), isUrgent: agreement.mesh.role === 'leader' },
           // An oversized download is cancelled. No signature has been checked yet, so the file could be any image.
           ({ doneBytes }) => doneBytes > REVISION_BYTES_MAX && this.#runner.after(0, () => download.cancel()),
@@ -149,8 +150,8 @@ class Revisions {
   }
 
   /**
-   * Starts to fetch a revision with its images, unless that has begun. Once the caller has cleared a failure from the
-   * lease, the next call starts again.
+   * Starts to fetch a fleet's revision with its images, unless that has begun. Once the caller has cleared a failure
+   * from `lease`, the next call starts again.
    */
   keep(lease: Lease, located: Located, isOwn: boolean): void {
     if (lease.download !== undefined) return
@@ -212,8 +213,8 @@ class Revisions {
       if (untilMs > ports.clock.nowMs()) continue
       this.#leases.delete(image)
       if (end === undefined) download?.cancel()
-      // Only upload parts are discarded at once. A complete revision may already be in the mesh's log without this peer
-      // knowing.
+      // Only the uploaded parts of a fleet's revision are discarded at once. A complete revision may already be in the
+      // mesh's log without this peer knowing.
       if (download === undefined) retention.discard([image])
     }
   }

@@ -17,7 +17,10 @@ import { findFleet, heardOf, leadingOf, survey } from './survey.ts'
 import { showFleet, showFleets, showRevision } from './views.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** A list waits this long for tables of sites that this peer has to fetch, and for the mesh's leader. */
+/**
+ * A listing of fleets waits this long for the fleets' tables of sites that this peer has to fetch, and for the mesh's
+ * leader.
+ */
 const LIST_MS = 2_000
 /**
  * The revision numbers that are skipped after a recovery of the mesh's log. An unreachable site may run revisions that

@@ -6,7 +6,10 @@ import { proposeSpec } from '../vms/changes.ts'
 import type { Entry } from './rules/members.ts'
 import type { Context } from './context.ts'
 
-/** Commits one entry. Fails with STALE if the fleet or the VM has changed since `fleet` was read. */
+/**
+ * Commits one decision about a fleet to the site's log. Fails with STALE if the fleet or the VM has changed since
+ * `fleet` was read.
+ */
 export function* commitEntry(context: Context, fleet: SiteFleet, { dropped = [], ...entry }: Entry): Routine {
   const { agreement, observation, ports } = context
   const command = { kind: 'fleet-entry', name: fleet.name, version: fleet.version, ...entry } as const

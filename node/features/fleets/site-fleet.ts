@@ -39,7 +39,10 @@ import { Trials } from './site-trials.ts'
 import { placedIn } from '../../state/fleet-vms.ts'
 import type { Context } from './context.ts'
 
-/** The delay before a pass of the loop, because log entries arrive in batches. */
+/**
+ * The delay before each run of the loop that performs a fleet's steps. The loop waits because log entries arrive in
+ * batches.
+ */
 const SETTLE_MS = 50
 /**
  * The polling interval while the fleet depends on the time of day, on load or on a shutdown, which all change without a
@@ -69,8 +72,8 @@ type Memory = Leader & {
 const memories = memory(() => new Map<string, Memory>())
 
 /**
- * The loop that drives the site's fleets. A pass never waits but spawns its steps, so each step begins in the state for
- * which it was planned.
+ * The loop that drives the site's fleets. A run of the loop never waits but spawns a fleet's steps, so each step begins
+ * in the state for which it was planned.
  */
 export const FLEET_STEPS: Loop<Context> = {
   name: STEPS_LOOP,
@@ -108,7 +111,7 @@ function* look(own: Memory): Routine<Rest> {
   if (fleet.version === 0 && refused === undefined) return { restMs: Infinity, failure: unread }
   own.trials.noteStops(all)
   if (target?.count.cpu !== undefined) own.trials.measure(all, fleet.head.count)
-  // A site that cannot read the offered revision continues with its current target.
+  // A site that cannot read the fleet revision that the mesh offers continues with its current target revision.
   const isOutdated = isKnown
     ? offer !== undefined && !own.chores.get('target')?.failure
     : unread === undefined

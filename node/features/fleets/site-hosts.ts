@@ -144,7 +144,7 @@ function reportOf(
   const { report, target } = fleetAt(site, name).head
   const revisions = hosts.flatMap(({ progress }) => progress?.revision ?? [])
   const revision = revisions.length > 0 ? Math.min(...revisions) : (report?.revision ?? 0)
-  // For a host that does not answer, the value from the site's last report is used.
+  // For a host that does not answer, the site's last report tells whether it is still trying out a fleet revision.
   const isUnkept =
     hosts.length > 0 ? hosts.some(({ progress }) => (progress ?? report)?.isUnkept) : report?.isUnkept
   return {

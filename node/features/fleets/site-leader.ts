@@ -54,7 +54,8 @@ export type Leader = {
 }
 
 /**
- * Starts to load the mesh's offer, or to commit the offered revision as the site's target.
+ * Starts to load the fleet's revision that the mesh offers to this site, or to commit that revision as the site's
+ * target.
  * @returns Whether `own.offer` is up to date.
  */
 export function* followMesh(own: Leader, listed: MeshFleet, fleet: SiteFleet): Routine<boolean> {
@@ -114,7 +115,7 @@ export function* confirm(own: Leader): Routine {
 }
 
 /**
- * Commits a changed report once it has been stable for `REPORT_MS`.
+ * Commits the site's changed report about a fleet once it has been stable for `REPORT_MS`.
  * @returns The time after which the caller must call again.
  */
 export function* publishReport(

@@ -51,8 +51,8 @@ type Row = {
 }
 
 /**
- * Reads this site's row of a revision, or returns `undefined` if the revision does not name this site. Fails while the
- * revision cannot be fetched.
+ * Reads this site's row in a fleet revision's table of sites, or returns `undefined` if the revision does not name this
+ * site. Fails while the revision cannot be fetched.
  */
 function* readRow(context: Context, listed: ListedRevision): Routine<Row | undefined> {
   const { siteName } = context.config.identity

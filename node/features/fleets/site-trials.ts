@@ -18,8 +18,8 @@ import type { Placed } from '../../state/fleet-vms.ts'
 import type { Context } from './context.ts'
 
 /**
- * The name of the check that the site reaches the mesh's leader. The check is dropped after its first pass, because a
- * later outage is not the revision's fault.
+ * The name of the check that the site reaches the mesh's leader. The check is dropped once it has succeeded, because a
+ * later outage is not the fault of the fleet's revision.
  */
 const MESH = 'mesh'
 /** The most time that is counted between two check results. A longer gap is time in which the VM was not checked. */
@@ -33,7 +33,10 @@ export class Trials {
   /** The guests that the fleet has stopped but that are still on, each with the time at which this was first seen. */
   lingering = new Map<VmId, number>()
   readonly #context: Context
-  /** The check results, keyed by member index. `atMs` is the time of the last answer, if that answer had a result. */
+  /**
+   * The health check results of the fleet's VMs, keyed by each VM's index in the fleet. `atMs` is the time of the last
+   * answer, if that answer had a result.
+   */
   readonly #trials = new Map<number, Trial & { readonly key: string; readonly atMs: number | undefined }>()
   #cpu = { count: 0, atMs: -Infinity, used: new Map<VmId, { seconds: number; atMs: number }>() }
 
@@ -71,7 +74,8 @@ export class Trials {
     const checks = member.has.checks.filter((check) => check !== MESH)
     const params = { name: vm.id, checks, ...(vm.renewal && { renewal: vm.renewal.id }) }
     const reply = yield* attempt(ask(context, vm.host, 'fleet.check', params, { timeoutMs: 3 * TRY_MS }))
-    // A result says nothing about the revision if the disks are labelled as others.
+    // A check's result says nothing about the fleet's revision if the label of the VM's disks shows that they are not
+    // the disks that the fleet expects.
     if (!reply.ok || isUnexpected(reply.value.label, vm, member)) return {}
     const { why, ...facts } = reply.value
     if (!isToRun(placed)) return facts
@@ -117,8 +121,8 @@ export class Trials {
   }
 
   /**
-   * Returns the key under which check results stay valid. It includes the VM's origin, so that results from other disks
-   * do not count.
+   * Returns the key under which the check results of a fleet's VM stay valid. It includes the VM's `origin`, which says
+   * where its disks came from, so that results from other disks do not count.
    */
   #keyOf({ has, phase, vm }: Member): string {
     const origin = this.#context.agreement.site.state.vms[vm]?.origin?.id

@@ -31,7 +31,7 @@ export type Survey = {
 export const findFleet = ({ agreement }: Context, name: string): MeshFleet =>
   fleetNamed(agreement.mesh.state, name) ?? refuse({ code: 'NOT_FOUND', what: 'fleet', name })
 
-/** Returns the revision whose table of sites applies. */
+/** Returns the revision of the fleet whose table of sites currently applies. */
 export const leadingOf = (fleet: MeshFleet): ListedRevision | undefined =>
   candidateOf(fleet) ?? stableOf(fleet) ?? fleet.revisions.at(-1)
 
@@ -86,8 +86,8 @@ export function heardOf(context: Context, fleet: string): Map<string, Heard> {
       return { contact: digest === undefined ? 'unknown' : 'cut-off', report }
     if (digest && (digest.level ?? 0) < mesh.level) return { contact: 'outdated', report }
     const needsImages = report === undefined || report.state === 'fetching' || report.target < due
-    // The state of the disk is read from the digest that the site publishes, because such a site cannot commit a report
-    // to its log either.
+    // The state of the disk is read from the digest that the site publishes, because a site whose disk is full or
+    // unwritable cannot commit a report to its log either.
     const { diskFreeBytes = Infinity, writeFault } =
       digest?.hosts?.find(({ id }) => id === digest.author) ?? {}
     if (needsImages && (diskFreeBytes < DISK_ALARMS.fullBytes || writeFault !== undefined))

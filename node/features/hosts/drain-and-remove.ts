@@ -181,7 +181,8 @@ function* findGroups(context: Context, peer: FoundPeer, which: 'votes' | 'sole')
     const terms = { about: peer.id, timeoutMs: ASK_MS }
     const there = yield* attempt(askSite(context, site, 'peer.votes', { name: peer.id }, terms))
     if (there.ok) groups.push(...(there.value[which] ?? []))
-    // A site that is connected and has not answered may still need the vote.
+    // A site that is connected and has not answered is listed too, because its Raft group may still need the peer's
+    // vote.
     else if (which === 'votes' && !isSiteSilent(context, peer)) groups.push(`site/${peer.site}`)
   }
   return [...new Set(groups)].filter((group) => group === 'mesh' || isShared)

@@ -14,8 +14,9 @@ import { findSoleCopies, type Kind, type SoleCopy } from './sole-copies.ts'
 import type { Context } from './context.ts'
 
 /**
- * The kinds of sole copies that a host hands over on each occasion. A drain leaves the replicas, because a drained host
- * stays reachable, and copying a whole chain of replicas costs too much for every maintenance.
+ * For each occasion, the kinds of data that a host hands over to other hosts if it has the only copy. A drain leaves
+ * the replicas, because a drained host stays reachable, and copying a whole chain of replicas costs too much for every
+ * maintenance.
  */
 const KINDS = {
   drain: ['image', 'history'],
@@ -60,8 +61,8 @@ type HandOverOptions = {
 }
 
 /**
- * Offers a sole copy to the candidate hosts in turn, to each host until it has stored the copy or fails. Returns the
- * reason if no host has taken the copy.
+ * Offers data that only this host stores (a sole copy) to the candidate hosts in turn, to each host until it has stored
+ * the copy or fails. Returns the reason if no host has stored the copy.
  */
 function* give(
   context: Context,

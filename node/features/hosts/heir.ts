@@ -25,18 +25,21 @@ const ANSWER_MS = 1_000
 
 type Arrival = { readonly id: string; readonly cancellation: AbortController; readonly work: Branch<void> }
 
-/** The downloads in progress, keyed by the leaving host. A host offers one sole copy at a time. */
+/**
+ * The downloads in progress, keyed by the leaving host. A host offers one sole copy (an image or recovery point that no
+ * other host has) at a time.
+ */
 const arrivalsAt = memory(() => new Map<PeerId, Arrival>())
 
 /**
- * Downloads a sole copy that a leaving host offers. That host repeats its offer until the answer is `isStored`. The
- * download continues between the requests.
+ * Downloads the only copy of an image or recovery point, which a leaving host offers. That host repeats its offer until
+ * the answer is `isStored`. The download continues between the requests.
  */
 export function* takeSoleCopy(context: Context, offer: Offer): Routine<{ isStored: boolean }> {
   const { agreement, config, points } = context
   const { peer: self } = config.identity
   const { from, what } = offer
-  // This peer may not have applied the log entry that drains the sender yet.
+  // This peer catches up with the mesh's log, because it may not have applied the entry that drains the sender yet.
   if (!isLeaving(context, from)) yield* tryToCatchUp(context, 'mesh')
   const away = refusesVms(agreement.mesh.state, self) || whyResting(agreement.site.state, self)
   if (away) refuse({ code: 'USAGE', why: `it ${away}` })
@@ -90,8 +93,8 @@ function* download(
   using _use = retention.use(...imagesIn(point))
   yield* pullImages(imagesToFetch(point, holdings.of(point.vm).at(-1)?.point))
   for (const [slot, { bytes }] of point.disks.entries()) {
-    // Only the last delta of a chain is checked. Earlier deltas arrived with earlier points, or are checked when the
-    // recovery point's deltas are hashed into whole images.
+    // Only the last delta in each disk's chain of deltas is checked. Earlier deltas arrived with earlier recovery
+    // points, or are checked when the recovery point's deltas are hashed into whole images.
     const delta = point.chains?.[slot]?.at(-1)
     if (delta !== undefined)
       yield* waitFor((done) => deltasOf(ports.drivers.disks).accept(delta, bytes, done))

@@ -50,8 +50,8 @@ const ANSWER_MS = 1_000
  */
 const STORED_MS = 20_000
 /**
- * The time for which the result of a hand-over is kept for the command that waits for it. A later command starts a new
- * hand-over.
+ * The time for which the result of handing this peer's only copies of data over to other peers is kept for the command
+ * that waits for it. A later command starts a new hand-over.
  */
 const RESULT_MS = 5_000
 

@@ -25,7 +25,7 @@ export type SoleCopy = {
   readonly name: string
   /** The image or recovery point to offer, or `undefined` for disks that are not stored as a recovery point yet. */
   readonly what: Params<'sleep.inherit'>['what'] | undefined
-  /** The hosts that could take the copy, in the order in which they are asked. */
+  /** The hosts that could take over this data, which may exist nowhere else, in the order in which they are asked. */
   readonly heirs: readonly PeerId[]
 }
 

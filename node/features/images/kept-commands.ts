@@ -57,7 +57,10 @@ function withVmName({ agreement }: Context, copy: KeptView): KeptView {
   return { ...copy, ...(vmName !== undefined && { vmName }) }
 }
 
-/** Finds a kept copy by its name, by the name of its VM, or by a prefix of the copy's or the VM's id. */
+/**
+ * Finds a kept copy (disks that stayed here after their VM left) by its name, by the name of its VM, or by a prefix of
+ * the copy's or the VM's id.
+ */
 function findCopy(context: Context, copies: readonly KeptView[], typed: string): Outcome<KeptView> {
   const { name: bare, site } = splitName(typed)
   const found = findVm(context, typed)

@@ -29,9 +29,10 @@ export function* checkName(context: Context, name: string, replaces: boolean): R
   if (!probe.ok && probe.failure.code === 'FEATURE_OFF') refuse(probe.failure)
 }
 
-/** Returns the feature level that a group needs for the name, or `undefined` if the name is invalid. */
+/** Returns the feature level that a site's group needs to store this image name, or `undefined` if the name is invalid. */
 function levelOfName(name: string, replaces: boolean): number | undefined {
-  // The log of every release finds a name such as `constructor` in any catalog, and would store a broken version for it.
+  // An image name such as `constructor` is invalid, because the log of every release finds it in any catalog through
+  // Object.prototype, and would store a broken version for it.
   if (name in Object.prototype) return undefined
   const command = { kind: 'image-name', name, image: '0'.repeat(64), bytes: 0, dataBytes: 0 } as const
   try {

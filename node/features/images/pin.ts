@@ -9,7 +9,10 @@ import { findImage } from './catalog.ts'
 import { countStoredChunks, readManifest } from './store/stored-chunks.ts'
 import type { Handlers } from './context.ts'
 
-/** The timeout for pinning on another peer. That peer counts the stored chunks of the image, which may hold a terabyte. */
+/**
+ * The timeout for pinning an image on another peer. That peer counts the stored chunks of the image, which may hold a
+ * terabyte.
+ */
 const PIN_MS = 20_000
 
 export const IMAGE_PINS = {

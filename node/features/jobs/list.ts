@@ -18,7 +18,7 @@ import { showQueued } from '../queue/jobs.ts'
 import { seesPeer } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The time after which no further page is requested, because the command waits only 10 s. */
+/** The time after which no further page of the job list is requested, because the command waits only 10 s. */
 const PAGES_MS = 5_000
 
 const newestFirst = (a: JobView, b: JobView): number => (a.id < b.id ? 1 : -1)

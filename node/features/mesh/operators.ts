@@ -120,12 +120,15 @@ function endOf(
 }
 
 function* findOperator(context: Context, name: string): Routine<OperatorView> {
-  // This peer may not have applied the operator's admission yet.
+  // This peer first catches up with the mesh's log, because it may not have applied the operator's admission yet.
   yield* tryToCatchUp(context, 'mesh')
   return must(findInMesh('operator', name, showOperators(context)))
 }
 
-/** @throws GodwitError NOT_FOUND */
+/**
+ * Checks that the project and the site that a scope names exist.
+ * @throws GodwitError NOT_FOUND
+ */
 function checkScope({ agreement: { mesh } }: Context, { project, site }: Scope = {}): void {
   if (project !== undefined && !projectNamed(mesh.state, project))
     refuse({ code: 'NOT_FOUND', what: 'project', name: project })

@@ -323,14 +323,14 @@ function* transfer(
     term: group.status().term,
   })
   if (dryRun || id === config.identity.peer) return view()
-  // A transfer to a silent voter would block writes and then fail.
+  // A leadership transfer to a silent voter is refused, because it would block writes and then fail.
   if (group.contact.isSilent(id)) {
     const afterMs = Math.round(group.contact.sinceMs(id) ?? 0)
     refuse({ code: 'PEER_UNREACHABLE', peer: heir, afterMs })
   }
   const outcome = yield* attempt(waitFor((done) => group.transfer(member, done)))
   if (!outcome.ok && outcome.failure.code !== 'TIMEOUT') refuse(outcome.failure)
-  // Another voter may have won the election.
+  // The leader is checked after the transfer, because another voter may have won the election.
   if (outcome.ok && group.leader === id) return view()
   refuse({ code: 'TIMEOUT', what: `the transfer to ${heir}`, afterMs: TRANSFER_MS })
 }

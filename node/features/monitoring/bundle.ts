@@ -29,7 +29,7 @@ export const BUNDLED = {
 
 /** The size limit for all files of a diagnostic bundle together in base64, because the answer must fit into one frame. */
 const LENGTH_MAX = FRAME_BYTES_MAX - 16 * 1024
-/** The timeout for collecting a bundle and sending it over a slow link. */
+/** The timeout for collecting the diagnostic files of `godwit doctor --bundle` and sending them over a slow link. */
 const COLLECT_MS = 60_000
 
 export const BUNDLE = {

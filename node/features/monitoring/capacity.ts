@@ -40,7 +40,7 @@ const AT_ONCE = 16
 const FINDINGS_MAX = 1_000
 /** The number of VMs that are analysed before yielding, which takes a few milliseconds. */
 const VMS_PER_SLICE = 32
-/** The sort order of findings, the most urgent first. */
+/** The sort order of the findings of `godwit capacity` about VMs, the most urgent first. */
 const ORDER: readonly string[] = ['too-small', 'unusual', 'too-large', 'idle']
 
 type Row = Omit<CapacityView, 'site'>
@@ -179,7 +179,8 @@ function* fullestDisk(
     const { diskFreeBytes = 0, diskTotalBytes = 0, diskTrend } = observation.sample(id)?.sample ?? {}
     if (diskTotalBytes === 0 || silent.includes(id)) continue
     const daily = outlookOf(diskTotalBytes - diskFreeBytes, diskTotalBytes, days.get(id)?.diskUsed ?? [])
-    // The host's own forecast wins if it is earlier. It includes the last hours, and `godwit status` warns by it.
+    // The host's own forecast of when its disk will be full wins if it is earlier. It includes the last hours, and
+    // `godwit status` warns by it.
     const leftDays = Math.max(HOUR_MS, (diskTrend?.fullMs ?? Infinity) - ports.clock.wallMs()) / DAY_MS
     const isSooner = Math.ceil(leftDays) < (daily.fullInDays ?? Infinity)
     const outlook = isSooner

@@ -58,7 +58,10 @@ type Question = {
   readonly inquire: (facts: Facts) => Routine
 }
 
-/** The cache of running and finished inquiries, keyed by topic and subject. */
+/**
+ * The cache of running and finished inquiries for the facts that the advice of `godwit status` needs, keyed by topic
+ * and subject.
+ */
 const inquiriesAt = memory(() => new Map<string, Inquiry>())
 
 export function* addRemedyFacts(context: Context, known: Known): Routine<Known> {

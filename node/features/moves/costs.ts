@@ -18,7 +18,10 @@ import type { Context, Handlers } from './context.ts'
 /** The timeout for a host's answer. Without an answer, the cost of moving that host's VMs is taken to be their memory. */
 const ANSWER_MS = 1_000
 const HOSTS_AT_ONCE = 16
-/** The share of a guest's written bytes that a replica or a kept copy is assumed to lack. */
+/**
+ * The share of a guest's written bytes that a replica, or the disks that the VM has left on an earlier host, are
+ * assumed to lack.
+ */
 const CHANGED_SHARE = 0.25
 
 type Held = Answer<'balance.costs'>

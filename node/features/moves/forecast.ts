@@ -85,7 +85,7 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   // A request without images makes the destination only test the link. The destination caches the result.
   const tested = isLive ? yield* spawn(askCost([], memoryBytes)) : undefined
   function* testedSpeed(): Routine<number | null> {
-    // A failure is ignored here, because it occurs again when the disks are compared.
+    // A failure of the link's speed test is ignored here, because it occurs again when the disks are compared.
     const link = tested && (yield* attempt(tested.join()))
     return link?.ok === true ? link.value.bytesPerSecond : null
   }
@@ -99,8 +99,8 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   const sampled = isLive
     ? yield* spawn(estimateMemory(context, vm, { to: plan.host, images, isDirect }))
     : undefined
-  // The speed test must end first. A destination of an older release would start a second test, and each test would
-  // measure half of the link.
+  // The link's speed test must end before the destination is asked for the move's cost. A destination of an older
+  // release would start a second test, and each test would measure half of the link.
   if (context.agreement.mesh.level < FAST_DISKS) yield* testedSpeed()
   const cost = yield* attempt(askCost(images, 0))
   if (!cost.ok) refuse(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host)))

@@ -38,7 +38,8 @@ export function* followersOf(
   along: readonly string[],
 ): Routine<Required<Follower>[]> {
   if (!tiesOf(vm).some(({ kind }) => kind === 'together')) return []
-  // The plan that moves the group's other VMs may have been committed a moment ago.
+  // This peer first catches up with the site's log, because the plan that moves the other VMs of the `together` group
+  // may have been committed a moment ago.
   yield* tryToCatchUp(context, 'site')
   const mesh = context.agreement.mesh.state
   const site = context.agreement.site.state

@@ -17,7 +17,10 @@ import type { Context } from './context.ts'
 import { beginAgain, type MoveOrder } from './move.ts'
 import { showRecordedMove } from './recorded-moves.ts'
 
-/** The timeout for reaching the logs and the destination. It equals the time that a move waits for its link. */
+/**
+ * The timeout for reaching the Raft logs and the destination of an interrupted move. It equals the time that a move
+ * waits for its link.
+ */
 const AWAY_MS = 30 * 60_000
 /** The timeout for a guest to run at its destination, as in migration/move/source.ts. */
 const CONFIRM_MS = 60_000

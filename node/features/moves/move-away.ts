@@ -18,8 +18,8 @@ import { boundTo } from '../../placement/groups.ts'
 import type { Context } from './context.ts'
 
 /**
- * The time limit for all forecasts of one choice, because the command waits only 30 s for its job. A forecast that ends
- * later is still cached for the next request.
+ * The time limit for all move forecasts that are made to choose one destination, because the command waits only 30 s
+ * for its job. A forecast that ends later is still cached for the next request.
  */
 const FORECASTS_MS = 12_000
 /**
@@ -50,7 +50,8 @@ export function* chooseDestination(context: Context, move: Move): Routine<Target
   const home = yield* attempt(move.check(identity.site))
   if (move.isBound) return must(home)
   const refusal = home.ok ? undefined : home.failure
-  // An election, or a host that wakes, is no reason to leave the site.
+  // Other refusals by the VM's own site fail the move, because an election, or a host that wakes, is no reason for the
+  // VM to leave the site.
   if (refusal !== undefined && refusal.code !== 'NO_HOST' && refusal.code !== 'MOVE_REFUSED') refuse(refusal)
   if (mayLeave) return yield* chooseOffer(context, move, yield* askSites(context, move, home))
   if (refusal === undefined) return must(home)

@@ -30,12 +30,15 @@ import type { Context } from './context.ts'
 /** The pause after a failure. It is long, because the mesh's log may be unreachable for hours. */
 const RETRY_MS = 5_000
 /**
- * The delay before a pass. Log entries arrive in batches, and the local copy of the mesh's log gets an entry slightly
- * after its proposal is answered.
+ * The delay before each run of the loop that maintains the site's address pool. Log entries arrive in batches, and the
+ * local copy of the mesh's log gets an entry slightly after its proposal is answered.
  */
 const SETTLE_MS = 100
 
-/** The applied positions of both logs before the last successful pass. */
+/**
+ * The applied positions of the mesh's and the site's Raft logs before the last successful run of the address pool's
+ * loop.
+ */
 const lastPass = memory(() => ({ position: '' }))
 
 const positionOf = ({ agreement: { mesh, site } }: Context): string =>

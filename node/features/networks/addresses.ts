@@ -45,7 +45,7 @@ const proposedBy = memory(() => new Set<string>())
 /** @param holder The id of a VM, or of whatever else gets the address. */
 export function issueAddress(context: Context, network: string, holder: string): Routine<IssuedAddress> {
   const proposed = proposedBy(context)
-  // Another peer of the site may choose the same address at the same moment.
+  // The proposal is retried, because another peer of the site may choose the same address at the same moment.
   return retryOutdated(function* () {
     yield* poll(ARRIVAL_MS, () => nextIssue(context, network).ok)
     const issue = must(nextIssue(context, network))

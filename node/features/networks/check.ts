@@ -50,7 +50,7 @@ function* check(context: Context, source: Source, target: End, asked: Asked): Ro
   return diagnose({ network, source, target, protocol, port, atSource, atTarget, nameOf })
 }
 
-/** Finds the source and the targets of a check, on the first network that has both. */
+/** Finds the source and the targets of a `network check`, on the first network that has both. */
 function findEnds(
   context: Context,
   networks: MeshNetwork[],
@@ -101,7 +101,10 @@ function findTargets(context: Context, { network, site }: Source, typed: string)
   return ok((near.length > 0 ? near : found).map(endOf))
 }
 
-/** Returns the result of a check whose two ends exist but share no network, and otherwise `undefined`. */
+/**
+ * Returns the result of a `network check` whose source and target exist but share no network, and otherwise
+ * `undefined`.
+ */
 function apart(context: Context, networks: MeshNetwork[], asked: Asked): NetworkCheck | undefined {
   const places = [asked.from, asked.to].map((typed) => {
     const has = (each: MeshNetwork): boolean =>

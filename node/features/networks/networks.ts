@@ -86,7 +86,10 @@ export const NETWORK_HANDLERS = {
   },
 } satisfies Handlers
 
-/** @throws GodwitError NOT_FOUND */
+/**
+ * Returns the network that the operator has named.
+ * @throws GodwitError NOT_FOUND
+ */
 export const findNetwork = ({ agreement }: Context, typed: string): MeshNetwork =>
   must(findInMesh('network', typed, networksOf(agreement.mesh.state)))
 

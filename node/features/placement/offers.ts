@@ -1,4 +1,4 @@
-/** Collects the offers of sites for a VM, and says why one was chosen (node/placement/sites/offers.ts). */
+/** Collects the sites' offers to host a VM, and says why one was chosen (node/placement/sites/offers.ts). */
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'

@@ -76,8 +76,8 @@ function unavailable(context: Context, host: PeerId): string {
   const { agreement, config, unconfirmedGrants, succession } = context
   const refusal = refusesVms(agreement.mesh.state, host) || whyResting(agreement.site.state, host)
   if (host === config.identity.peer) {
-    // A peer whose data folder was replaced accepts no grant until it has caught up, and its log may yet be replaced by
-    // a log that lacks the VM.
+    // A peer whose data folder was replaced gets no new VM until it has caught up with its logs. Until then it accepts
+    // no grant (right to run a VM), and its log may yet be replaced by a log that lacks the VM.
     return unconfirmedGrants.whyCatchingUp() === undefined
       ? refusal
       : 'was replaced, and waits for the logs of its groups'

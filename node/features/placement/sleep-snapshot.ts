@@ -18,7 +18,8 @@ export function withSleep(context: Context, snapshot: Snapshot): Snapshot {
     const record = sleep[host.id]
     if (record === undefined || isWitness(hosts[host.id]) || refusesVms(mesh.state, host.id) !== '')
       return host
-    // A host that is being woken counts as asleep. If it counted as closed, the next plan would wake a second host.
+    // A host that is being woken counts as asleep. If it counted as closed to new VMs, the planner's next run would
+    // wake a second host.
     if (record.state === 'asleep' || record.state === 'waking') return { ...host, state: 'asleep' }
     return {
       ...host,

@@ -29,7 +29,7 @@ import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
 export type Found = Summary & {
-  /** The peers that hold the point, with this peer first. */
+  /** The peers that hold the recovery point, with this peer first. */
   readonly holders: readonly {
     readonly peer: PeerId
     readonly role: string
@@ -44,11 +44,11 @@ export type Catalog = {
   readonly points: readonly Found[]
   /** The names of the peers that did not answer. */
   readonly missing: readonly string[]
-  /** The present time. A point with a later date comes from a wrong clock. */
+  /** The present time. A recovery point with a later date comes from a wrong clock. */
   readonly nowMs: number
 }
 
-/** The failures that mean that a holder has the point, but denies this site access to it. */
+/** The failures that mean that a peer has the recovery point, but denies this site access to it. */
 const DENIALS: ReadonlySet<string> = new Set(['GUESTS_CLOSED', 'SIGNATURE_NEEDED', 'SITE_LIMITED'])
 
 /** `point.read` answers BUSY after this time, well before the request times out. */
@@ -74,8 +74,8 @@ export const POINT_CATALOG = {
   },
 
   /**
-   * Returns one page of the points that this peer holds of a VM. The newest point is included even if only snapshots
-   * are requested, because the VM's current state descends from it.
+   * Returns one page of the recovery points that this peer holds of a VM. The newest point is included even if only
+   * snapshots are requested, because the VM's current state descends from it.
    */
   'point.page'({ points: { holdings } }, { params: { after, name, snapshots } }) {
     const vms = holdings.vms().filter((vm) => vm === name || holdings.of(vm).at(-1)?.point.name === name)
@@ -110,7 +110,8 @@ export function* findPoint(context: Context, vm: string, choice: Choice): Routin
  * @param snapshots Whether to list only snapshots, plus the newest point of each holder.
  */
 export function* findPoints(context: Context, typed: string, snapshots: boolean): Routine<OfVm> {
-  // An id needs no confirmation from the VM's site, because the holders know their points by that id.
+  // A VM's id needs no confirmation from the VM's site, because the peers that hold its recovery points know them by
+  // that id.
   const vm = VM_ID.test(typed) ? findVm(context, typed) : yield* attempt(requireVm(context, typed))
   if (!vm.ok && vm.failure.code !== 'NOT_FOUND') refuse(vm.failure)
   const asked = vm.ok ? vm.value.id : splitName(typed).name
@@ -144,8 +145,8 @@ function* askHolders(context: Context, question: Question): Routine<Pick<Catalog
 }
 
 /**
- * Returns the VMs to which the points belong, each under the name in its newest point. A VM that still exists must have
- * been renamed, and is listed under its current name.
+ * Returns the VMs to which the recovery points belong, each under the name in its newest point. A VM that still exists
+ * must have been renamed, and is listed under its current name.
  */
 function ownersOf(context: Context, points: readonly Summary[]): Named[] {
   const present = new Map(reportedVms(context).map((vm) => [vm.id, vm]))
@@ -154,8 +155,8 @@ function ownersOf(context: Context, points: readonly Summary[]): Named[] {
 }
 
 /**
- * Fills in the missing ancestry of points. A host does not know from which snapshot a VM descends that has moved to it,
- * so the ancestry is taken from the last point of an earlier epoch.
+ * Fills in the missing ancestry of recovery points. A host does not know from which snapshot a VM descends that has
+ * moved to it, so the ancestry is taken from the last point of an earlier epoch.
  */
 function withLineages(points: readonly Found[]): Found[] {
   const whole: Found[] = []
@@ -169,8 +170,8 @@ function withLineages(points: readonly Found[]): Found[] {
 }
 
 /**
- * Returns all matching points that a peer holds, or `undefined` if it does not answer. A peer of an older release holds
- * no points.
+ * Returns all matching recovery points that a peer holds, or `undefined` if it does not answer. A peer of an older
+ * release holds no recovery points.
  */
 function* readPages(context: Context, peer: PeerId, question: Question): Routine<Summary[] | undefined> {
   const points: Summary[] = []
@@ -184,7 +185,7 @@ function* readPages(context: Context, peer: PeerId, question: Question): Routine
   }
 }
 
-/** Chooses a point by snapshot name or id, or by time. The default is the newest point. */
+/** Chooses a recovery point by snapshot name or id, or by time. The default is the newest point. */
 export function choose({ missing, name, nowMs, points }: Catalog, { atMs, point }: Choice): Outcome<Found> {
   const silent = missing.length > 0 && { silent: missing.slice(0, 8) }
   if (point !== undefined) {
@@ -206,8 +207,8 @@ export function choose({ missing, name, nowMs, points }: Catalog, { atMs, point 
 }
 
 /**
- * Fetches the record of a point from any of its holders. Its disks may be stored as deltas, so a caller that needs
- * their data must call `resolvePoint`.
+ * Fetches the record of a recovery point from any peer that holds it. Its disks may be stored as deltas, so a caller
+ * that needs their data must call `resolvePoint`.
  */
 export function* readPoint(context: Context, { holders, id, name, vm }: Found): Routine<Point> {
   const refusals: Failure[] = []

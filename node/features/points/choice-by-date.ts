@@ -6,16 +6,22 @@ import type { Point } from '../../../protocols/points.ts'
 
 type Dated = Pick<Point, 'atMs' | 'cause' | 'id' | 'name'>
 
-/** A point with one of these causes has the date of the last write to its disks, which may lie before earlier points. */
+/**
+ * A recovery point with one of these causes has the date of the last write to its disks, which may lie before the dates
+ * of earlier points.
+ */
 const DATED_BY_WRITES: ReadonlySet<string> = new Set(['kept', 'move', 'replaced'])
 
-/** Returns the points whose dates are in doubt. `points` has the oldest point first. */
+/** Returns the recovery points whose dates may come from a wrong clock. `points` has the oldest point first. */
 export function misdatedPoints<T extends Dated>(points: readonly T[], nowMs: number): Set<T> {
   const judged = points.filter(({ atMs, cause }) => !DATED_BY_WRITES.has(cause) || atMs < CLOCK_SET_MS)
   return misdated(judged, nowMs)
 }
 
-/** Returns the last point that was made by the time `atMs`. Fails if its date or that of the next point is in doubt. */
+/**
+ * Returns the last recovery point that was made by the time `atMs`. Fails if its date or that of the next point is in
+ * doubt.
+ */
 export function pointAt<T extends Dated>(
   points: readonly T[],
   atMs: number,

@@ -88,8 +88,8 @@ export function whyNotNamed({ agreement }: Context, name: string) {
 }
 
 /**
- * Creates a VM from a point. Returns once the new VM runs, or once it exists if it is not to start. Its host downloads
- * the missing data of the point.
+ * Creates a VM from a recovery point. Returns once the new VM runs, or once it exists if it is not to start. Its host
+ * downloads the missing data of the point.
  */
 export function* createFrom(
   context: Context,
@@ -113,8 +113,8 @@ export function* createFrom(
   const { id } = yield* withWake(context, function* () {
     if (isTwin) {
       const twin = yield* attempt(askHere(context, 'vm.create-from', { ...terms, twinOf: point.vm }))
-      // A leader of an older release does not know twins, so the request is repeated without `twinOf` and the VM gets
-      // an ordinary id.
+      // A leader of an older release does not know twins (a VM and the VMs that replace it), so the request is repeated
+      // without `twinOf` and the VM gets an ordinary id.
       if (twin.ok || twin.failure.code !== 'UNSUPPORTED') return must(twin)
     }
     return yield* askHere(context, 'vm.create-from', terms)

@@ -71,7 +71,7 @@ export const VM_EXPORT = {
       const point = yield* resolvePoint(context, job, found, true)
       const disk = point.disks[slot] ?? refuse({ code: 'NOT_FOUND', what: 'disk', name: String(slot) })
       usePoint(context, job, point)
-      // Only this disk is fetched, so that damage in another disk of the point does not prevent its export.
+      // Only this disk is fetched, so that damage in another disk of the recovery point does not prevent its export.
       const pull = (): Routine => pullImages(context, job, [disk], otherHolders(context, found))
       const terms = { ...params, image: disk.image, what: `disk ${slot} of ${found.name}`, pull }
       const exported = yield* exportImage(context, job, terms)

@@ -50,7 +50,7 @@ type Named = { readonly id: VmId; readonly name: string }
 export const capturePhase = (state: string | undefined): string =>
   state === 'starting' || state === 'stopping' ? `waiting while the VM is ${state}` : 'capturing'
 
-/** Makes a point of a VM of this host, as soon as nothing else works on its disks. */
+/** Makes a recovery point of a VM of this host, as soon as nothing else works on its disks. */
 export function* captureSoon(
   { points, ports, vms }: Context,
   job: Job | undefined,
@@ -91,7 +91,7 @@ function withFreeze(order: Order, spec: VmSpec): Order {
   return { ...order, moment: spec.freeze === false ? { ...moment, freeze: false } : moment }
 }
 
-/** Downloads all images of a point to this peer, where they stay until the job ends. */
+/** Downloads all images of a recovery point to this peer, where they stay until the job ends. */
 export function* fetchPoint(context: Context, job: Job, found: Found): Routine<Point> {
   const point = yield* resolvePoint(context, job, found)
   yield* pullPoint(context, job, point, otherHolders(context, found))
@@ -99,9 +99,9 @@ export function* fetchPoint(context: Context, job: Job, found: Found): Routine<P
 }
 
 /**
- * Returns a point with the full images of its disks. Its holders are asked one after the other, because each would have
- * to hash the disks. If they lack the space for that, this peer resolves the point.
- *
+ * Returns a recovery point with the full images of its disks. The peers that hold it are asked one after the other,
+ * because each would have to hash the disks. If they lack the space for that, this peer computes the images from the
+ * point's deltas.
  * @param evenDamaged Whether to accept images with damaged blocks if no holder has the point intact.
  */
 export function* resolvePoint(context: Context, job: Job, found: Found, evenDamaged = false): Routine<Point> {
@@ -129,7 +129,10 @@ export function* resolvePoint(context: Context, job: Job, found: Found, evenDama
   return isDamaged && !evenDamaged ? refuse(damagedPoint(point)) : point
 }
 
-/** Downloads a point's chains of deltas and resolves them on this peer, because the holder has no space to resolve them. */
+/**
+ * Downloads a recovery point's chains of deltas and computes its disk images from them on this peer, because the peer
+ * that holds the point has no space to do that.
+ */
 function* resolveHere(context: Context, job: Job, found: Found, holder: PeerId): Routine<ResolvedPoint> {
   const stored = yield* ask(context, holder, 'point.read', { name: found.vm, id: found.id, asStored: true })
   const images = imagesToFetch(stored, undefined)
@@ -156,7 +159,7 @@ function* askUntilResolved(context: Context, job: Job, { params, peer }: Questio
   }
 }
 
-/** Downloads the images of a point. They stay until the job ends. */
+/** Downloads the images of a recovery point. They stay until the job ends. */
 export function* pullPoint(context: Context, job: Job, point: Point, holders: PeerId[]): Routine {
   job.endIfCancelled('the download of the recovery point')
   usePoint(context, job, point)
@@ -168,7 +171,7 @@ export function* pullPoint(context: Context, job: Job, point: Point, holders: Pe
   must(pulled)
 }
 
-/** Downloads images of a point that the caller protects with `usePoint`. */
+/** Downloads images of a recovery point that the caller protects from deletion with `usePoint`. */
 export function* pullImages(context: Context, job: Job, images: DiskState, holders: PeerId[]): Routine {
   yield* cancellable(job.signal, (done) =>
     context.pull(
@@ -179,15 +182,15 @@ export function* pullImages(context: Context, job: Job, images: DiskState, holde
   )
 }
 
-/** Protects the images of a point from deletion until the job ends. */
+/** Protects the images of a recovery point from deletion until the job ends. */
 export function usePoint(context: Context, job: Job, point: Point): void {
   const use = context.retention.use(...imagesIn(point))
   job.atEnd(() => use.release())
 }
 
 /**
- * Records that the job is about to propose a point's disks for the VM `name`. The entry may be committed after the job
- * or this process has ended, and the point may be deleted meanwhile, so the record keeps the images.
+ * Records that the job is about to propose a recovery point's disks for the VM `name`. The log entry may be committed
+ * after the job or this process has ended, and the point may be deleted meanwhile, so the record keeps the images.
  */
 export function* recordProposal(
   context: Context,
@@ -222,7 +225,7 @@ export function* reportingTo<T>(listener: Done<T>, step: Routine<T>): Routine<T>
   return result
 }
 
-/** Refuses a point whose spec has a key that this version does not know. */
+/** Refuses a recovery point whose spec has a key that this version does not know. */
 export function whyUnsupported(point: Point, kind: 'backup' | 'point' = 'point'): Failure | undefined {
   const [key] = unsupportedIn(point)
   return key === undefined ? undefined : { code: 'UNSUPPORTED', what: `${key} in the spec of the ${kind}` }
@@ -249,8 +252,8 @@ export function* untilStarted<T>(
 }
 
 /**
- * Returns a job's result once a VM has started on this host under the grant with the given origin. It serves as `look`
- * for `untilStarted`.
+ * Returns a job's result once a VM has started on this host, and its grant (this host's right to run it) names `origin`
+ * as the origin of its disks. It serves as `look` for `untilStarted`.
  */
 export function startedHere(context: Context, { id, name }: Named, origin: string): JobResult | undefined {
   const { config, vms } = context

@@ -22,8 +22,8 @@ export const PROOFS = {
 } satisfies Handlers
 
 /**
- * Fails unless the sender of a point is trusted, belongs to this site, or proves that it has the point's images. Call
- * it after the download and before the point is recorded.
+ * Fails unless the sender of a recovery point is trusted, belongs to this site, or proves that it has the point's
+ * images. Call it after the download and before the point is recorded.
  */
 export function* demandProof(context: Context, host: PeerId, point: Point): Routine {
   const { state } = context.agreement.mesh

@@ -123,8 +123,8 @@ type PointStep = { vm: VmId; epoch: Epoch; origin: Origin } & (
 )
 
 /**
- * Commits the entry that gives a VM the disks and hardware of a point. If the VM's spec changes meanwhile, the entry is
- * rebuilt, so that neither change is lost.
+ * Commits the log entry that gives a VM the disks and hardware of a recovery point. If the VM's spec changes meanwhile,
+ * the entry is rebuilt, so that neither change is lost.
  */
 export function* proposePoint(context: Context, job: Job, point: Point, step: PointStep): Routine {
   const { agreement } = context
@@ -144,7 +144,7 @@ export function* proposePoint(context: Context, job: Job, point: Point, step: Po
 
 /**
  * Returns the result of a restore. Returns `undefined` until the VM is in its desired state and its earlier disks have
- * become a point.
+ * become a recovery point.
  * @param replaced The VM's epoch before the restore.
  */
 function resultOf(

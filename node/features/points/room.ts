@@ -12,7 +12,10 @@ import type { Context, Handlers } from './context.ts'
  * space that its deletion would free.
  */
 const NEIGHBOURS = 8
-/** The timeout for a holder to count the bytes of its snapshots, while an operator waits for the list. */
+/**
+ * The timeout for a peer to count the bytes of the snapshots that it holds, while an operator waits for the list of
+ * snapshots.
+ */
 const COUNT_MS = 10_000
 
 export const POINT_ROOM = {

@@ -22,7 +22,7 @@ import { requireVm } from '../../toolkit/resolver.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The time without a request after which the coordinating peer counts as dead or cut off. */
+/** The time without a request after which the peer that coordinates a snapshot of several VMs counts as dead or cut off. */
 const SILENT_MS = 10_000
 /**
  * The intervals at which the hosts are polled during a snapshot of several VMs. The short interval applies while guests
@@ -56,8 +56,8 @@ export class Member {
   }
 
   /**
-   * Holds the capture at a stage until the coordinator lets it pass. A capture that restarts after it has passed a
-   * stage fails, because it would show a different moment.
+   * Holds one VM's snapshot at a stage until the peer that coordinates the snapshots of several VMs lets it pass. A
+   * snapshot that restarts after it has passed a stage fails, because it would show a different moment.
    */
   readonly meet = (stage: Stage, go: Done<void>): void => {
     const index = STAGES.indexOf(stage)

@@ -50,7 +50,7 @@ export const faultOf = (failure: Failure): Fault => ({
   error: describeFailure(failure).slice(0, QUEUED_TEXT_MAX).toWellFormed(),
 })
 
-/** Ends a queued command that its site has not taken. */
+/** Ends a queued command that its site has not yet accepted for execution. */
 export function* dropQueued(context: Context, id: string, why: Failure): Routine<JobView> {
   const { agreement, ports } = context
   const queued = agreement.mesh.state.queue?.find((each) => each.id === id)

@@ -82,7 +82,8 @@ export function readOrder({ config, observation }: Context, queued: Queued): Ord
   const { dryRun: _, signature, ...content } = order
   const isListed = order.id === queued.id && order.vm === queued.vm && order.method === queued.method
   if (!isListed || order.site !== config.identity.siteName) usage('it was written for another job or site')
-  // Such an id must stay out of the site's log, which would later refuse all lower ids (`forgotten`).
+  // A queued command whose id is dated too far in the future is refused. Its id must stay out of the site's log, which
+  // would later refuse all lower ids (`forgotten`).
   if (msOfUlid(order.id) > (observation.time().confirmedMs || Infinity) + QUEUED_MS_MAX)
     usage(`the command is dated ${timeOfUlid(order.id)}; set the hosts' clocks right, and repeat it`)
   const unsigned = refusesUnsigned(config, 'a queued command', 'queued', content, signature)

@@ -21,7 +21,10 @@ import { dropQueued, faultOf, jobOf } from './jobs.ts'
 import { carryOut, readOrder, vmNamed } from './orders.ts'
 import type { Context } from './context.ts'
 
-/** The interval at which the logs are checked while commands wait. A check sends and writes nothing. */
+/**
+ * The interval at which the mesh's and the site's Raft logs are checked while queued commands wait. A check sends and
+ * writes nothing.
+ */
 const LOOK_MS = 500
 /** The pause after a failure, which may mean that the mesh's log is unreachable again. */
 const RETRY_MS = 5_000
@@ -29,7 +32,10 @@ const RETRY_MS = 5_000
 /** The step of a queued command that this peer is working on, and the time at which it began. */
 const currentStep = memory(() => ({ step: '', sinceMs: 0 }))
 
-/** The time on the monotonic clock at which this peer, as the mesh's leader, first saw each open command. */
+/**
+ * The time on the monotonic clock at which this peer, as the mesh's leader, first saw each queued command that has not
+ * ended.
+ */
 const firstSeen = memory(() => ({ byId: new Map<string, number>() }))
 
 export const QUEUED_COMMANDS: Loop<Context> = {
@@ -57,7 +63,8 @@ export const QUEUE_EXPIRY: Loop<Context> = {
     const { confirmedMs } = context.observation.time()
     const seen = firstSeen(context)
     seen.byId = new Map(openIn(state).map(({ id }) => [id, seen.byId.get(id) ?? nowMs]))
-    // A command that this peer has seen wait for its whole duration has expired, whatever the wall clocks show.
+    // A queued command has expired once this peer has seen it wait for its whole lifetime, whatever the wall clocks
+    // show.
     const isLate = ({ expiresMs, id }: Queued): boolean =>
       expiresMs <= confirmedMs || expiresMs - msOfUlid(id) <= nowMs - (seen.byId.get(id) ?? nowMs)
     const late = openIn(state).find((each) => isLate(each) && mayDrop(state, each))
@@ -82,7 +89,10 @@ function* advance(context: Context, queued: Queued): Routine<unknown> {
   return yield* end(context, queued, unmet === undefined ? verdict.fault : faultOf(unmet))
 }
 
-/** Takes a command for this site. While the clocks disagree on its expiry it stays pending, and can be cancelled. */
+/**
+ * Records in the mesh's log that this site will run a queued command. While the hosts' clocks disagree on its expiry,
+ * the command stays pending and can be cancelled.
+ */
 function* take(context: Context, { expiresMs, id }: Queued): Routine<unknown> {
   const { confirmedMs, latestMs } = context.observation.time()
   if (confirmedMs < expiresMs && expiresMs <= latestMs) {
@@ -100,7 +110,8 @@ function* decide(context: Context, queued: Queued): Routine<unknown> {
   const { agreement } = context
   const { id } = queued
   const hasVerdict = (): boolean => verdictOn(agreement.site.state, id) !== undefined
-  // A new leader may not have applied the previous leader's entries yet.
+  // This peer catches up with the site's log first, because a new leader may not have applied the previous leader's
+  // entries yet.
   yield* catchUp(context, 'site')
   const order = yield* attemptIsolated(routineOf(readOrder, context, queued))
   // An invalid or unsigned command is ended in the mesh's log only, so that it leaves nothing in the site's log.

@@ -15,7 +15,7 @@ import type { Context } from './context.ts'
 
 /** The interval at which wake signals are repeated, because a host that is still shutting down ignores them. */
 const SIGNAL_MS = 5_000
-/** The timeout for a peer to send a signal. It covers the 30 s that `sleep.wakeCommand` may take. */
+/** The timeout for a peer to send the signal that wakes a host. It covers the 30 s that `sleep.wakeCommand` may take. */
 const ANSWER_MS = 35_000
 export const LOOK_MS = 500
 
@@ -37,7 +37,7 @@ export class Signals {
     this.#host = host
   }
 
-  /** The reason why no signal could be sent. It is `undefined` if a signal was sent, or none was tried. */
+  /** The reason why no signal to wake the host could be sent. It is `undefined` if a signal was sent, or none was tried. */
   get fault(): string | undefined {
     return this.#isSent ? undefined : this.#fault
   }

@@ -38,7 +38,7 @@ const LEADERLESS_MS = 180_000
  */
 const RESTART_MS = 30_000
 
-/** The leader's in-memory state for one version (`turn`) of a sleep record. */
+/** The site leader's in-memory state for one version (`turn`) of the record of a host's sleep. */
 type Seen = { readonly turn: number; readonly sinceMs: number; readonly signals: Signals }
 
 const seenBy = memory(() => new Map<PeerId, Seen>())

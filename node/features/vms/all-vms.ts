@@ -35,7 +35,10 @@ const HOSTS_WAIT_MS = 1_000
 const PAGE_LENGTH_MAX = 200 * 1024
 
 type Source = { readonly id: string; readonly of: 'host' | 'site'; readonly peer: PeerId }
-/** The fetches in progress, keyed by the id of the host or site. Concurrent lists share them. */
+/**
+ * The fetches of VM lists that are in progress, keyed by the id of the host or site. Concurrent `vm list` requests
+ * share them.
+ */
 const fetchesOf = memory(() => new Map<string, Branch<void>>())
 
 export const VM_LIST = {

@@ -175,7 +175,10 @@ function* checkPluggable(context: Context, vm: SiteVm, learnt: Learnt, params: C
     yield* ask(context, vm.host, 'vm.pluggable', { name: vm.id, spec: writeSpec(spec), keys })
 }
 
-/** @throws GodwitError when the changes are refused. */
+/**
+ * Returns the VM's spec after the requested changes.
+ * @throws GodwitError when the changes are refused.
+ */
 function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Change): VmSpec {
   const { images } = context.agreement.site.state
   const volume = freeVolumeIn(context)

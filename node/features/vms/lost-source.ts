@@ -24,16 +24,17 @@ export function* cancelForLostSource(context: Context, vm: SiteVm): Routine {
   const { epoch, id, move } = vm
   if (!isHostLost(context, vm.host)) return
   if (move === undefined) yield* spawn(withdrawIntent(context, vm))
-  // A move to a host of this site needs no cancel, because the log entry of the failover or deletion ends it.
+  // A move to a host of this site needs no log entry that cancels it, because the log entry of the failover or deletion
+  // ends it.
   if (move === undefined || site.state.hosts[move.host] !== undefined) return
   refuseIf(site.lacks(TRANSITIONS) ?? mesh.lacks(TRANSITIONS))
-  // Only the source knows in which generation of the log it has offered the VM, so the cancel entries name no
-  // generation.
+  // Only the move's source knows in which generation of the log it has offered the VM to the destination, so the log
+  // entries that cancel the move name no generation.
   const terms = { m: move.m, vm: id, epoch, why: WHY, host: move.host }
   const isInSite = move.to === config.identity.site
   if (!isInSite) yield* proposeMesh(context, { kind: 'move-cancel', ...terms, ...onlyIn(mesh, 0) })
-  // A destination in this site must have been removed. After a recovery it can never report whether it took the VM, so
-  // the cancel is forced.
+  // If the move's destination is in this site, it must have been removed. After a recovery of the site's log it can
+  // never report whether it became the VM's owner, so the move is cancelled by force.
   const force = isInSite && isUnheard(site.state, move.host)
   yield* proposeSite(context, { kind: 'vm-move-cancel', ...terms, force, ...onlyIn(site, 0) })
 }

@@ -14,8 +14,8 @@ import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
- * The time to wait for the grant to catch up with the log, and for a recovery point in progress. It is shorter than the
- * timeout of a forwarded request.
+ * The time to wait for the VM's grant (the host's stored permission to run it) to catch up with the site's log, and for
+ * a recovery point in progress. It is shorter than the timeout of a forwarded request.
  */
 const BUSY_MS = 60_000
 const AGAIN_MS = 250
@@ -50,7 +50,8 @@ function* plug(context: Context, vm: VmId, keys: readonly string[]): Routine<{ k
   )
   using _use = retention.use(...imagesOf(images))
   if (images.length > 0) yield* waitFor((done) => context.pull({ images }, () => {}, done))
-  // The changes are computed again, because the guest may have restarted or begun to move during the download.
+  // The changes to hot-plug are computed again, because the guest may have restarted or begun to move during the
+  // download of the images.
   const plugs = plugsOf(context, vm, spec, keys)
   if (plugs !== undefined) {
     if (vms.grantOf(vm)?.spec !== spec)

@@ -1,6 +1,7 @@
 /**
  * Handles the power commands on a host whose site has no majority. A VM that this host holds obeys a start or stop that
- * is stored only locally, called a wish (node/reconcile/wishes.ts). An armed VM waits until an operator forces it.
+ * is stored only locally, called a wish (node/reconcile/wishes.ts). A VM that is armed for automatic takeover by its
+ * standby waits until an operator forces it.
  */
 import { elapsedMs } from '../../../protocols/dates.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
@@ -77,8 +78,8 @@ export function* waitUntilReleased(context: Context, vm: SiteVm, force = false):
 }
 
 /**
- * Returns whether this host may start or stop a VM without a majority. It must hold the newest grant, and no move,
- * promise or lease may be able to give the VM to another host.
+ * Returns whether this host may start or stop a VM without a majority. It must hold the newest grant (permission to run
+ * the VM). No move, no promise to give the VM up, and no standby's lease may be able to give the VM to another host.
  */
 function mayWish(
   { agreement, config, moves, pairs, unconfirmedGrants, vms }: Context,

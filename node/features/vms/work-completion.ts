@@ -26,7 +26,7 @@ export const WORK_COMPLETION: Loop<Context> = {
     if (work.kind !== 'shutdown') yield* settle(context, work)
     if (awaitsHost(context, work)) return
     context.vms.pendingWork.end(work)
-    // Images whose deletion has waited for this record are deleted now.
+    // Images whose deletion has waited for this record of unfinished work to end are deleted now.
     context.retention.discard([])
   },
 }
@@ -36,7 +36,10 @@ const dueWork = (context: Context): Work[] =>
     (work) => !awaitsHost(context, work),
   )
 
-/** Whether the record waits for the end of a guest, or for the write of a grant. */
+/**
+ * Whether a record of unfinished work waits for the end of a guest, or for the write of a VM's grant (its permission to
+ * run on this host).
+ */
 function awaitsHost({ agreement, config, vms }: Context, work: Work): boolean {
   if (work.kind === 'drill') return false
   if (work.kind === 'shutdown') return vms.hasGuest(work.vm) || vms.view(work.vm)?.state === 'unknown'
@@ -48,7 +51,10 @@ function awaitsHost({ agreement, config, vms }: Context, work: Work): boolean {
   )
 }
 
-/** Makes the site's log decide a proposal, and deletes the VM if it belongs to a drill. */
+/**
+ * Makes the site's log apply or withdraw a proposal, and deletes the VM if it belongs to a drill (a test restore of a
+ * backup).
+ */
 function* settle(context: Context, { kind, name, origin }: Proposal): Routine {
   const { site } = context.agreement
   const findVm = (): SiteVm | undefined => Object.values(site.state.vms).find((vm) => vm.name === name)

@@ -94,8 +94,8 @@ const AT_ONCE = 4
 const LOOK_MS = 2_000
 
 /**
- * The loop that works on volumes. The pass with the empty key chooses the volumes by reading all specs, which is too
- * slow for `due`. Each chosen volume gets a pass of its own.
+ * The loop that works on volumes. Its run with the empty key chooses the volumes by reading the specs of all VMs, which
+ * is too slow for `due`. Each chosen volume then gets a run of its own.
  */
 export const VOLUME_CHORES: Loop<{ volumes: HostVolumes }> = {
   name: 'volume-chores',
@@ -161,7 +161,8 @@ export class HostVolumes {
       if (outcome.ok || ['BUSY', 'VOLUME_REFUSED'].includes(outcome.failure.code))
         return void this.#failures.set(volume, { count: 0, untilMs: clock.nowMs() + RETRY_MS[0], why: '' })
       const why = describeFailure(outcome.failure)
-      // A single failure is often caused by an election, so only the third is recorded.
+      // A single failure of the work on a volume is often caused by a Raft election, so only the third is recorded as
+      // an event.
       if (count === 2) events.record('volume-stuck', { volume, why })
       const untilMs = clock.nowMs() + backoffMs(...RETRY_MS, count)
       this.#failures.set(volume, { count: count + 1, untilMs, why })
@@ -217,7 +218,8 @@ export class HostVolumes {
       // The VM's host may have written more than the standby has, so the standby is the source only while the host is
       // unreachable.
       const isSource = host === self || (record.standby === self && !this.#ports.reaches(host ?? ''))
-      // A deletion that the log has lost has left the volume on the shelf.
+      // If the log has lost the deletion of the volume's VM, that deletion has left the volume on the shelf, this
+      // host's record of volumes that it stores as whole images.
       const shelved = this.#hasDeleted(lostWith)
         ? this.#shelf.all().findLast(({ volume }) => volume.name === name)
         : undefined

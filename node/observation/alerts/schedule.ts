@@ -32,7 +32,7 @@ const OTHERS_MS = 2 * 60_000
 const HOUR_MS = 3_600_000
 const BETWEEN_MS = 60_000
 const MESSAGES_PER_HOUR_MAX = 12
-/** The most conditions that are tracked at once: enough for a large site that loses its switch. */
+/** The most alert conditions that are tracked at once: enough for a large site that loses its switch. */
 const OPEN_MAX = 1_024
 
 export const newSchedule = (): Schedule => ({ open: new Map(), sentMs: [] })

@@ -17,7 +17,7 @@ export type AlertMessage = {
 }
 
 export type AlertTarget = {
-  /** The target's key in the configuration. The key serves as the name because its value may be a secret. */
+  /** The alert target's key in the configuration. The key serves as the name because its value may be a secret. */
   readonly name: string
   /** Why a message that was sent without a failure may still be lost; absent where the receiver confirms it. */
   readonly whyUnconfirmed?: string

@@ -11,7 +11,7 @@ import { ANSWER_MS, NO_ANSWER, targetOf } from './sender.ts'
 import { type Post, serviceAt, SERVICES } from './services.ts'
 import type { AlertTarget } from './target.ts'
 
-/** The meanings of HTTP statuses at the supported services. */
+/** The meanings of HTTP statuses at the web services to which alerts can be posted. */
 const STATUSES: Readonly<Record<number, string>> = {
   401: 'it refuses the token or the login',
   403: 'it refuses the token or the login',

@@ -13,9 +13,12 @@ import { MEASURES, type Subject, type Tier, type Values } from '../../rpc/histor
  */
 export type Block = { readonly startMs: number; readonly series: Map<Subject, Float32Array> }
 
-/** The size limit of a block. A day of hourly values for all VMs that a site may have takes 3 MiB. */
+/**
+ * The size limit of a stored block of the load history. A day of hourly values for all VMs that a site may have takes 3
+ * MiB.
+ */
 const BLOCK_BYTES_MAX = 8 * 1024 ** 2
-/** The most measures in a stored block. A block has the measures of the release that wrote it. */
+/** The most measures in a stored block of the load history. A block has the measures of the release that wrote it. */
 const MEASURES_MAX = 64
 const FLOAT_BYTES = 4
 
@@ -49,7 +52,7 @@ export function setValues(
   }
 }
 
-/** Returns the values at `atMs`, for the subjects that have any at that time. */
+/** Returns the load values at `atMs`, for the subjects (the host and its VMs) that have any at that time. */
 export function valuesAt(block: Block, tier: Tier, atMs: number): Map<Subject, Values> {
   const steps = stepsOf(tier)
   const step = (atMs - block.startMs) / tier.stepMs

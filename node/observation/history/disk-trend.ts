@@ -13,7 +13,10 @@ type Observed = {
   readonly stepMs: number
 }
 
-/** Returns the growth in bytes per ms and the period observed, or undefined if there are too few points. */
+/**
+ * Returns the growth of a disk's used space in bytes per ms and the period observed, or undefined if there are too few
+ * data points.
+ */
 export function growthOf({ stepMs, used }: Observed): { perMs: number; spanMs: number } | undefined {
   const known = Array.from(used).flatMap((value, at) => (Number.isNaN(value) ? [] : [{ at, value }]))
   const first = known[0]

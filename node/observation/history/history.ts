@@ -33,7 +33,7 @@ type Ports = {
   readonly events: Events
   readonly host: Pick<HostFacts, 'counters'>
   readonly drivers: { readonly guests: Pick<Guests, 'usage'> }
-  /** The store of the history. Without a store, no history is kept. */
+  /** The store for the load history of this host and its VMs. Without a store, no history is kept. */
   readonly loadHistory?: HistoryStore
 }
 type Dependencies = {
@@ -56,7 +56,10 @@ export type DiskHistory = {
 const [{ stepMs: READ_MS }, { stepMs: TREND_MS }, { stepMs: HOUR_MS, blockMs: DAY_MS }] = TIERS
 /** The longest gap between two readings from which a rate is computed. */
 const PAUSE_MS = 60_000
-/** The number of blocks that are read in one batch: up to 40 KB for 50 VMs. Other work runs between batches. */
+/**
+ * The number of stored blocks of load history that are read in one batch: up to 40 KB for 50 VMs. Other work runs
+ * between batches.
+ */
 const BLOCKS_AT_ONCE = 32
 
 export class LoadHistory {
@@ -88,7 +91,10 @@ export class LoadHistory {
     this.#next()
   }
 
-  /** Stops reading, and writes the unsaved values. The store is closed only after all writes. */
+  /**
+   * Stops reading the load counters, and writes the unsaved values of the load history. The store is closed only after
+   * all writes.
+   */
   stop(): void {
     if (this.#runner.isStopped) return
     this.#runner.stop()
@@ -122,8 +128,8 @@ export class LoadHistory {
   }
 
   /**
-   * Schedules the next reading for a full step of the wall clock, so that each step has one reading. A timer that fired
-   * a little early does not cause a second reading at once.
+   * Schedules the next reading of the load counters for a multiple of READ_MS on the wall clock, so that each step of
+   * the load history has one reading. A timer that fired a little early does not cause a second reading at once.
    */
   #next(): void {
     const leftMs = READ_MS - (this.#ports.clock.wallMs() % READ_MS)
@@ -154,7 +160,8 @@ export class LoadHistory {
       atMs,
       hosted.map((vm) => usedIn(now.atMs - before.atMs, vm, now.vms.get(vm.id), values.get(vm.id))),
     )
-    // After a restart or a jump of the clock, blocks for this time may already be on disk, so they are read first.
+    // After a restart or a jump of the clock, blocks of the load history for this time may already be on disk, so they
+    // are read first.
     if (isElsewhere(this.#rings, atMs)) {
       const stored = yield* attempt(this.#blocks(blocksToResume(this.#rings, atMs)))
       this.#perform(resume(this.#rings, atMs, stored.ok ? stored.value : []))
@@ -224,5 +231,5 @@ export const changesOf = (effects: readonly Effect[]): Parameters<HistoryStore['
       : { key: keyOf(effect.tier, effect.startMs), value: undefined },
   )
 
-/** Returns the store key of a block. The time is padded, so that keys sort by time. */
+/** Returns the store key of a block of the load history. The time is padded, so that keys sort by time. */
 const keyOf = ({ name }: Tier, startMs: number): string => `${name}/${String(startMs).padStart(16, '0')}`

@@ -1,4 +1,7 @@
-/** The port for measurements of this host. Those without a callback are cheap, because a sample is taken every SAMPLE_MS. */
+/**
+ * The interface for measuring this host. The methods without a callback are cheap, because a sample is taken every
+ * SAMPLE_MS.
+ */
 import type { FailedCheck, HostSample } from '../../../protocols/telemetry/messages.ts'
 import type { HostCounters } from './rates.ts'
 import type { Listener } from '../../vm/forwards.ts'

@@ -1,6 +1,7 @@
 /**
- * Reads a stretch of the history in steps of any length. Values come from the coarsest tier that is fine enough. That
- * tier lags by up to a step, so the newest part comes from the finer tiers.
+ * Reads a stretch of the load history in time steps of any length. The history is stored at several resolutions
+ * (tiers), and values come from the coarsest tier that is fine enough. That tier lags by up to a step, so the newest
+ * part comes from the finer tiers.
  */
 import type { Block } from './block.ts'
 import { openBlock, type Rings, startsWithin } from './rings.ts'
@@ -24,7 +25,10 @@ export const finestStepMs = (spanMs: number): number =>
 
 type Part = { readonly tier: Tier; readonly startMs: number }
 
-/** Returns the blocks that a query needs, the coarsest tier first. Open blocks are in memory, and the rest on disk. */
+/**
+ * Returns the blocks of the load history that a query needs, the coarsest resolution (tier) first. Blocks that are
+ * still being filled are in memory, and the rest on disk.
+ */
 export function partsOf(rings: Rings, { endMs, points, stepMs }: Query): Part[] {
   const chosen = TIERS.findLastIndex((tier) => tier.stepMs <= stepMs)
   return TIERS.slice(0, Math.max(0, chosen) + 1)
@@ -39,7 +43,10 @@ export function partsOf(rings: Rings, { endMs, points, stepMs }: Query): Part[] 
     })
 }
 
-/** Computes the points of a query from blocks. Call `take` with the blocks in the order of `partsOf`. */
+/**
+ * Computes the data points of a query from stored blocks of the load history. Call `take` with the blocks in the order
+ * of `partsOf`.
+ */
 export class PointsReader {
   readonly #query: Query
   readonly #sums = new Map<Subject, Series>()

@@ -1,4 +1,7 @@
-/** Makes values of the history from two readings of counters. A counter that has decreased began again, as after a restart of the VM. */
+/**
+ * Makes values of the load history from two readings of counters. A counter that has decreased began again, as after a
+ * restart of the VM.
+ */
 import type { MachineUsage } from '../../drivers/guests.ts'
 import { HOST, MEASURES, type Measure, type Subject, type Values } from '../../rpc/history-tiers.ts'
 
@@ -25,7 +28,10 @@ export type Counted = {
   readonly vms: ReadonlyMap<Subject, VmCounters>
 }
 
-/** Returns the values of the host and its VMs between two readings. Without an earlier reading, the rates are unknown. */
+/**
+ * Returns the load values of the host and its VMs between two readings of their counters. Without an earlier reading,
+ * the rates are unknown.
+ */
 export function valuesBetween(before: Counted | undefined, now: Counted): Map<Subject, Values> {
   const seconds = before === undefined ? 0 : (now.atMs - before.atMs) / 1_000
   const values = new Map([[HOST, inOrder(hostValues(before?.host, now.host, seconds))]])

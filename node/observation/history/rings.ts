@@ -21,18 +21,21 @@ export type Effect =
 type Mean = { readonly sums: Float64Array; readonly counts: Float64Array }
 type Ring = {
   readonly tier: Tier
-  /** The start times of the blocks on disk, in ascending order. */
+  /** The start times of this ring's blocks of load history on disk, in ascending order. */
   readonly starts: number[]
   open: Block | undefined
-  /** Whether the open block has values that are not on disk. */
+  /** Whether the block of load history that is being filled has values that are not on disk. */
   isDirty: boolean
-  /** The start time of the step for which `means` is being accumulated. */
+  /** The start of the load history's time step for which `means` is being accumulated. */
   stepMs: number | undefined
   readonly means: Map<Subject, Mean>
 }
 export type Rings = { readonly rings: readonly Ring[]; lastMs: number | undefined }
 
-/** Creates the rings. `starts` returns the start times of a tier's blocks on disk. */
+/**
+ * Creates the ring buffers of a host's load history, one for each tier (time resolution). `starts` returns the start
+ * times of a tier's blocks on disk.
+ */
 export const newRings = (starts: (tier: Tier) => readonly number[]): Rings => ({
   lastMs: undefined,
   rings: TIERS.map((tier) => ({
@@ -46,18 +49,21 @@ export const newRings = (starts: (tier: Tier) => readonly number[]): Rings => ({
 })
 
 /**
- * The longest normal gap between two readings. After a longer pause, or a change of the wall clock, blocks for the new
- * time may already be on disk.
+ * The longest normal gap between two readings of the load. After a longer pause, or a change of the wall clock, blocks
+ * of the load history for the new time may already be on disk.
  */
 const GAP_MS = 5 * 60_000
 
-/** Returns whether `resume` must load blocks from disk before the next reading, as after a start or a jump of the clock. */
+/**
+ * Returns whether `resume` must read blocks of the load history from disk before the next load reading, as after a
+ * start or a jump of the clock.
+ */
 export const isElsewhere = ({ lastMs }: Rings, atMs: number): boolean =>
   lastMs === undefined || atMs - lastMs > GAP_MS || atMs < lastMs - GAP_MS
 
 /**
- * Returns the blocks that `resume` needs to continue at `atMs`: the fine blocks of the last hour with readings, and the
- * coarser blocks that contain that hour.
+ * Returns the blocks of the load history that `resume` needs to continue at `atMs`: the finest-resolution blocks of the
+ * last hour with readings, and the coarser blocks that contain that hour.
  */
 export function blocksToResume({ rings }: Rings, atMs: number): { tier: Tier; startMs: number }[] {
   const [fine] = rings
@@ -71,7 +77,10 @@ export function blocksToResume({ rings }: Rings, atMs: number): { tier: Tier; st
   )
 }
 
-/** Restores the rings from the blocks that were read. Damaged blocks may be missing. */
+/**
+ * Restores the ring buffers of the load history from the blocks that were read from disk. Damaged blocks may be
+ * missing.
+ */
 export function resume(
   state: Rings,
   atMs: number,
@@ -96,17 +105,17 @@ export function resume(
   return [...flushed, ...effects]
 }
 
-/** Adds a reading to the rings. `atMs` is the middle of the measured interval. */
+/** Adds a reading to the ring buffers of the host's history. `atMs` is the middle of the measured interval. */
 export function record(state: Rings, atMs: number, values: ReadonlyMap<Subject, Values>): Effect[] {
   const effects: Effect[] = []
-  // If the clock was set back a little, these steps already have their values.
+  // If the clock was set back a little, the reading is ignored, because the history already has values for that time.
   if (state.lastMs !== undefined && atMs < state.lastMs) return effects
   state.lastMs = atMs
   put(state, 0, floorTo(atMs, TIERS[0].stepMs), values, atMs, effects)
   return effects
 }
 
-/** Returns the writes of the blocks that are not on disk yet, for a peer that stops. */
+/** Returns the writes of the load history's blocks that are not on disk yet. It is called when the peer stops. */
 export const flush = ({ rings }: Rings): Effect[] =>
   rings.flatMap((ring) => {
     const { isDirty, open, tier } = ring
@@ -114,11 +123,14 @@ export const flush = ({ rings }: Rings): Effect[] =>
     return isDirty && open !== undefined ? [{ kind: 'put', tier, block: open }] : []
   })
 
-/** Returns the open block of a tier, which may not be on disk yet. */
+/**
+ * Returns the block that is being filled in one tier (resolution) of the load history. The block may not be on disk
+ * yet.
+ */
 export const openBlock = ({ rings }: Rings, tier: Tier): Block | undefined =>
   rings.find((ring) => ring.tier === tier)?.open
 
-/** Returns the start times of the blocks that have values between `fromMs` and `untilMs`. */
+/** Returns the start times of those blocks of the host's load history that have values between `fromMs` and `untilMs`. */
 export const startsWithin = ({ rings }: Rings, tier: Tier, fromMs: number, untilMs: number): number[] =>
   rings
     .find((ring) => ring.tier === tier)
@@ -146,7 +158,10 @@ function put(
   average(state, index + 1, stepMs, values, nowMs, effects)
 }
 
-/** Accumulates the values of a finer tier's step, and stores their mean once the step of this tier is over. */
+/**
+ * Accumulates the values of one time step from a finer tier (time resolution) of the load history, and stores their
+ * mean once the time step of this tier is over.
+ */
 function average(
   state: Rings,
   index: number,

@@ -76,7 +76,10 @@ export function addHost(
   load.hosts.set(host, times)
 }
 
-/** Adds a VM's series from one host. In the step of a move, two hosts have a value, and the larger value counts. */
+/**
+ * Adds a VM's load series from one host. In the time step in which the VM moved, two hosts have a value, and the larger
+ * value counts.
+ */
 export function addVm(
   { points, vms }: SiteLoad,
   vm: string,
@@ -95,7 +98,10 @@ export function addVm(
   vms.set(vm, values)
 }
 
-/** Returns the number of steps since the site's history began. Zeros before that would look like a quiet time. */
+/**
+ * Returns the number of time steps since the site's load history began. Earlier steps are left out, because their zeros
+ * would look like a quiet time.
+ */
 export function lengthOf({ endMs, hosts, points, stepMs }: SiteLoad): number {
   const firstMs = Math.min(endMs, ...hosts.values().map((each) => each.firstMs))
   return Math.min(points, (endMs - firstMs) / stepMs)

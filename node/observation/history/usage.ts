@@ -16,7 +16,10 @@ import type { VmCounters } from './rates.ts'
 import { floorTo, type Measure, MEASURES, type Values } from '../../rpc/history-tiers.ts'
 import { USAGE_ROWS_MAX } from '../../rpc/operations/projects.ts'
 
-/** The amounts that are summed, in the order of the values on disk and between peers. Add new amounts at the end. */
+/**
+ * The amounts of a VM's resource usage that are summed, in the order of the values on disk and between peers. Add new
+ * amounts at the end.
+ */
 export const AMOUNTS = [
   'runningHours',
   'cpuHours',
@@ -43,14 +46,20 @@ const stored = codec(
 
 const HOUR = { name: 'hour', ms: 3_600_000, slots: 32 * 24 }
 const DAY = { name: 'day', ms: 86_400_000, slots: 2 * 366 }
-/** The interval between writes. A peer that is killed loses at most this much usage. */
+/**
+ * The interval at which the sums of the VMs' resource usage are written to disk. A peer that is killed loses the usage
+ * of at most this much time.
+ */
 const WRITE_MS = 5 * 60_000
-/** The number of periods that are read into memory at once. */
+/** The number of periods (hours or days) of recorded usage that are read into memory at once. */
 const READ_AT_ONCE = 32
 
 type Period = { readonly length: typeof HOUR; readonly startMs: number }
 type Sums = Map<string, UsageRow>
-/** A period that is being summed. It is written only after the stored sums of the period have been loaded into it. */
+/**
+ * An hour or day for which the VMs' resource usage is being summed. It is written only after the stored sums of that
+ * period have been loaded into it.
+ */
 type Open = Period & { readonly sums: Sums; isLoaded: boolean }
 export type Span = { readonly sinceMs: number; readonly untilMs: number }
 export type HostedVm = Omit<UsageRow, 'amounts'> & Pick<Resources, 'diskMiB'>
@@ -98,7 +107,7 @@ export function keptSpan({ sinceMs, untilMs }: Span, nowMs: number): Span {
 export class UsageLedger {
   readonly #store: HistoryStore
   #open: Open[] = []
-  /** The time of the oldest reading that is not written yet. */
+  /** The time of the oldest reading of the VMs' resource usage that is not written to the store yet. */
   #unwrittenMs: number | undefined
 
   constructor(store: HistoryStore) {
@@ -117,8 +126,8 @@ export class UsageLedger {
   }
 
   /**
-   * Writes the open periods. A failure is ignored, because the next write makes up for it and the load history reports
-   * the unwritable disk.
+   * Writes the VMs' usage sums of the current hour and day. A failure is ignored, because the next write makes up for
+   * it and the load history reports the unwritable disk.
    */
   flush(): void {
     if (this.#unwrittenMs === undefined) return
@@ -178,7 +187,10 @@ function periodsOf({ sinceMs, untilMs }: Span): Period[] {
   return periods
 }
 
-/** Returns the stored rows of a period, or no rows if its slot is empty, damaged or holds another period. */
+/**
+ * Returns the stored rows of the VMs' resource usage in an hour or day, or no rows if that period's slot in the store
+ * is empty, damaged or holds another period.
+ */
 function rowsIn({ startMs }: Period, value: Uint8Array | undefined): readonly UsageRow[] {
   try {
     const found = value && stored.decode(value)

@@ -24,7 +24,7 @@ export type Habit = {
    */
   readonly percent: number
   readonly days: number
-  /** The lowest and the highest daily mean of the week before. */
+  /** The lowest and the highest daily mean of the VM's load in the week before. */
   readonly usual?: [number, number]
   /** The VM's present size, in CPUs or in MiB. */
   readonly size?: number
@@ -33,7 +33,7 @@ export type Habit = {
 
 const DAY = 24
 const WEEK = 7 * DAY
-/** The length of the history that is judged. Two weeks show a weekly job twice. */
+/** The length of the load history from which a VM's size is judged. Two weeks show a weekly job twice. */
 export const HABIT_HOURS = 2 * WEEK
 /**
  * The shortest history that is judged: a week, less some hours for reboots. In a shorter time, a weekly job may not
@@ -43,7 +43,7 @@ const HOURS_MIN = WEEK - 8
 
 /** The CPU and network thresholds of an idle VM. An operating system without work stays below both. */
 const IDLE = { cores: 0.05, sentBytesPerSecond: 1_000 }
-/** The suggested size is this many times the busiest hour, whose mean hides shorter peaks. */
+/** A VM's suggested size is this many times its mean load in its busiest hour, because that mean hides shorter peaks. */
 const HEADROOM = { cpu: 3, memory: 1.5 }
 const MEMORY_STEP_MIB = 512
 const FULL = { percent: 90, shareOfHours: 0.1 }
@@ -83,7 +83,10 @@ function tooSmall({ cpu = [], cpus: size }: Habits): Habit | undefined {
   return { finding: 'too-small', resource: 'cpu', percent, days: 7, size, suggested: Math.ceil(1.5 * size) }
 }
 
-/** Suggests a smaller size if that saves at least half. A smaller saving is not worth a restart. */
+/**
+ * Suggests a smaller size for a VM's resource if that saves at least half. A smaller saving is not worth a restart of
+ * the VM.
+ */
 function tooLarge(
   resource: Habit['resource'],
   hours: number[],
@@ -107,7 +110,7 @@ function unusual(resource: Habit['resource'], hours: Hours = []): Habit | undefi
   const low = Math.min(...week)
   const high = Math.max(...week)
   const isFarAbove = (a: number, b: number): boolean => a >= UNUSUAL.factor * b && a - b >= UNUSUAL.points
-  // A drop counts only for CPU, because every restart of a guest frees its memory.
+  // A drop in load counts as unusual only for CPU, because every restart of a guest frees its memory.
   if (!isFarAbove(percent, high) && !(resource === 'cpu' && isFarAbove(low, percent))) return undefined
   return { finding: 'unusual', resource, percent, days: 7, usual: [low, high] }
 }

@@ -17,7 +17,7 @@ import { type Span, Spans } from './spans.ts'
 
 /** The timeout of a request, the same as in OpenTelemetry's exporters. */
 const ANSWER_MS = 10_000
-/** The time that a stopping peer allows for its last batch. */
+/** The time that a stopping peer allows for sending its last batch of trace spans. */
 const CLOSE_MS = 1_000
 /** The most spans that may queue while a batch is sent. A drain of 100 VMs makes about this many. */
 const WAITING_MAX = 1_024

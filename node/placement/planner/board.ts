@@ -30,11 +30,14 @@ export class Board {
   readonly loads: Loads
   /** The moves that are being tried, and are not yet accepted or undone. */
   readonly trail: (Move & { readonly versions: readonly [number, number] })[] = []
-  /** The first reason for which a piece has moved, or a host was woken or put to sleep. */
+  /**
+   * The first reason for which a piece (a VM, or VMs that move together) has moved, or a host was woken or put to
+   * sleep.
+   */
   readonly whys = new Map<Piece | Host, Why>()
   readonly unmet: Unmet[] = []
   path: readonly Move[] = []
-  /** The number of VMs that are on another host than in the snapshot. */
+  /** The number of VMs that are on another host than in the snapshot of the site from which the planner started. */
   moved = 0
   #version = 0;
 
@@ -65,7 +68,10 @@ export class Board {
     return this.hosts.filter((host) => host.state === state)
   }
 
-  /** Whether the host has the capacity for the piece, and the hard rules allow it there. */
+  /**
+   * Whether the host has the capacity for the piece (a VM, or VMs that must move together), and the hard placement
+   * rules allow it there.
+   */
   fits(piece: Piece, to: Host): boolean {
     const { cpus, diskBytes, memoryMiB } = piece.sizeOn(to)
     const { limit } = to
@@ -74,14 +80,14 @@ export class Board {
     return to.diskBytes + diskBytes <= limit.diskBytes && this.allows(piece, to)
   }
 
-  /** Whether the hard rules allow the piece on the host, ignoring capacity. */
+  /** Whether the hard placement rules allow the piece (a VM, or VMs that move together) on the host, ignoring capacity. */
   allows(piece: Piece, to: Host): boolean {
     if (to.state !== 'awake' || to === piece.host || piece.refusalBy(to) !== undefined) return false
     for (const { members } of piece.hard) this.work.add(members.length)
     return tieAgainst(piece, to) === undefined && !this.#avoids(piece, to)
   }
 
-  /** Whether the host is a last resort for a piece that may stay where it is. */
+  /** Whether the host is a last resort for a piece (a VM, or VMs that move together) that may stay where it is. */
   #avoids(piece: Piece, to: Host): boolean {
     const { home, host, vms } = piece
     if (to === home || !vms.some(({ lastResorts }) => lastResorts?.includes(to.given.id))) return false
@@ -90,8 +96,8 @@ export class Board {
   }
 
   /**
-   * Whether the piece may move for a goal other than `hosts`, which places the VMs that need a host. A piece that the
-   * plan moves anyway may get another destination.
+   * Whether the piece (a VM, or VMs that move together) may move for a goal other than `hosts`, which places the VMs
+   * that need a host. A piece that the plan moves anyway may get another destination.
    */
   isFree(piece: Piece, restMs = this.policy.restMs): boolean {
     if (piece.host?.state !== 'awake') return false
@@ -103,8 +109,8 @@ export class Board {
   }
 
   /**
-   * Returns the cost in GiB of moving a piece from its original host, so a move back there costs nothing. `fixedGiB`
-   * stands for the risk and the downtime.
+   * Returns the cost in GiB of moving a piece (a VM, or VMs that move together) from its original host, so a move back
+   * there costs nothing. `fixedGiB` stands for the risk and the downtime.
    */
   cost(piece: Piece, to: Host, fixedGiB: number): number {
     if (to === piece.home) return 0
@@ -129,7 +135,10 @@ export class Board {
     if (from !== undefined) from.version = this.#version
   }
 
-  /** Moves a piece, and `back` in its place, if they fit one after the other and the budget of moves allows it. */
+  /**
+   * Moves a piece (a VM, or VMs that move together), and the piece `back` to the host that it leaves, if they fit one
+   * after the other and the budget of moves allows it.
+   */
   tryMove(piece: Piece, to: Host, back?: Piece): boolean {
     const mark = this.trail.length
     const from = piece.host as Host
@@ -176,8 +185,8 @@ export class Board {
   }
 
   /**
-   * Returns one move for each moved piece, from its original host to its present host, in an order in which each move
-   * fits. Returns undefined if the moves block each other.
+   * Returns one move for each moved piece (a VM, or VMs that move together), from its original host to its present
+   * host, in an order in which each move fits. Returns undefined if the moves block each other.
    */
   *route(): Search<Move[] | undefined> {
     const all = [...new Set([...this.path, ...this.trail].map(({ piece }) => piece))]

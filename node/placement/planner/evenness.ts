@@ -22,13 +22,13 @@ type Aim = {
   readonly value: (imbalance: number, costGiB: number) => number
 }
 
-/** The smallest gain that counts. Rounding errors stay below it. */
+/** The smallest reduction of the hosts' imbalance that counts. Rounding errors stay below it. */
 const GAIN_MIN = 1e-7
 /** The fixed cost of a move, besides its bytes. Without this cost the search would move many small VMs. */
 const MOVE_GIB = 6
 /** Changing the destination of a VM that moves anyway is ranked as costing this share of a move. */
 const REDIRECT_SHARE = 0.25
-/** The number of evaluations after which no new round of the search begins. */
+/** The number of evaluations after which no new round of the search for an even placement of VMs begins. */
 const ROUNDS_WORK_MAX = 3_000_000
 /**
  * The number of evaluations after which the best move found so far is taken. In a site of 16 hosts and 200 VMs, that
@@ -95,8 +95,8 @@ class Leveller {
   readonly #guard: Guard
   readonly #free: Set<Piece>
   /**
-   * The pieces that may not move in this descent: they were just moved at random, or their move would use up the spare
-   * capacity for a host failure.
+   * The pieces (VMs, or sets of VMs that move together) that may not move in this descent of the local search. They
+   * were just moved at random, or their move would use up the spare capacity for a host failure.
    */
   readonly #banned = new Set<Piece>()
   #best: Change | undefined
@@ -146,7 +146,8 @@ class Leveller {
       const isUndone = away.length > 0 && work.pick([true, false])
       const piece = work.pick(isUndone ? away : free)
       const to = isUndone && piece.home?.state === 'awake' ? piece.home : work.pick(this.#imbalance.hosts)
-      // If the piece does not fit, it swaps with a random piece of the destination.
+      // If the piece (a VM, or VMs that move together) does not fit, it swaps with a random piece of the destination
+      // host.
       const back = this.#board.fits(piece, to) || to.pieces.length === 0 ? undefined : work.pick(to.pieces)
       if ((back && !this.#mayMove(back)) || !this.#isHarmless(piece, to, back)) continue
       if (this.#board.tryMove(piece, to, back)) this.#banned.add(piece)
@@ -175,8 +176,8 @@ class Leveller {
   }
 
   /**
-   * Finds the next change. It tries moves from the hosts that had the best moves before, then moves from any host, and
-   * then swaps.
+   * Finds the next move or swap of VMs that evens out the hosts. It tries moves from the hosts that had the best moves
+   * before, then moves from any host, and then swaps.
    */
   *#findChange(hopes: Map<Host, number>): Search<Change | undefined> {
     const { hosts } = this.#imbalance

@@ -6,14 +6,18 @@ import type { Board } from './board.ts'
 import { type Host, type Piece, ranked, SIZE_KEYS, sum, total } from './pieces.ts'
 import type { Search } from './work.ts'
 
-/** Returns the hosts to try for a piece, the best first. The piece must fit each of these hosts. */
+/**
+ * Returns the hosts to try for a piece (a VM, or VMs that move together), the best first. The piece must fit each of
+ * these hosts.
+ */
 export type Choices = (piece: Piece) => Host[]
 
 /** The number of dead ends after which a search gives up. Ten times as many find hardly any more solutions. */
 const RETREATS_MAX = 500
 /**
- * The number of evaluations after which a dead end is final. Large groups make backtracking expensive, and one hopeless
- * host must not use up the goal's budget of work.
+ * The number of evaluations (the planner's unit of work) after which the search for hosts stops backtracking from dead
+ * ends. Large groups of VMs make backtracking expensive, and one hopeless host must not use up the work budget of the
+ * planner's current goal.
  */
 const WORK_MAX = 500_000
 /**
@@ -23,8 +27,8 @@ const WORK_MAX = 500_000
 const COMPARED_MAX = 8
 
 /**
- * Finds hosts for all pieces and leaves their moves in `board.trail`, the list of tentative moves. If that fails,
- * returns false and leaves no moves.
+ * Finds hosts for all pieces (VMs, or sets of VMs that move together) and leaves their moves in `board.trail`, the list
+ * of tentative moves. If that fails, returns false and leaves no moves.
  */
 export function* fit(board: Board, pieces: readonly Piece[], choices: Choices): Search<boolean> {
   const mark = board.trail.length
@@ -50,7 +54,10 @@ export function* fit(board: Board, pieces: readonly Piece[], choices: Choices): 
   return false
 }
 
-/** Places as many pieces as fit, but never a part of a `together` group. Returns the pieces that got no host. */
+/**
+ * Places as many pieces (VMs, or sets of VMs that move together) as fit, but never a part of a `together` group.
+ * Returns the pieces that got no host.
+ */
 export function* fitMost(
   board: Board,
   pieces: readonly Piece[],
@@ -82,7 +89,10 @@ export const byShape =
 export const lopsidedness = ({ size }: Piece, { cpus, limit, memoryMiB }: Host): number =>
   Math.abs((memoryMiB + size.memoryMiB) / (limit.memoryMiB || 1) - (cpus + size.cpus) / (limit.cpus || 1))
 
-/** Whether the summed free capacity of the awake hosts covers the pieces. Only `false` is certain. */
+/**
+ * Whether the summed free capacity of the awake hosts covers the pieces (VMs, or sets of VMs that move together). Only
+ * `false` is certain.
+ */
 export function hasRoom(board: Board, pieces: readonly Piece[]): boolean {
   const awake = board.hostsThatAre('awake')
   const needed = total(

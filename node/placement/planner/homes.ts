@@ -59,15 +59,15 @@ function* keepingSpare(board: Board, piece: Piece, guard: Guard): Search<Piece[]
 }
 
 /**
- * Repeats an attempt with more hosts awake, while that leaves fewer pieces without a host. The moves of the best
- * attempt stay on the board as tentative moves.
+ * Repeats a placement attempt with more hosts awake, while that leaves fewer pieces (VMs, or sets of VMs that move
+ * together) without a host. The moves of the best attempt stay in the planner's model (`board`) as tentative moves.
  */
 function* waking(board: Board, goal: Goal, attempt: () => Search<Piece[]>): Search<Piece[]> {
   const mark = board.trail.length
   let stranded = yield* attempt()
   const { length } = stranded
-  // For one stranded piece, wake the smallest host first. For several, wake the largest first, so that few hosts are
-  // needed.
+  // If one piece (a VM, or VMs that move together) has found no host, wake the smallest host first. For several, wake
+  // the largest first, so that few hosts are needed.
   for (const host of ranked(
     board.hostsThatAre('asleep'),
     ({ limit }) => (length > 1 ? -1 : 1) * limit.memoryMiB,
@@ -91,8 +91,8 @@ function* waking(board: Board, goal: Goal, attempt: () => Search<Piece[]>): Sear
 }
 
 /**
- * Moves the pieces that break a hard rule. Of two VMs in conflict, the smaller moves. The cooldown after a move
- * (`restMs`) does not apply.
+ * Moves the pieces (VMs, or sets of VMs that move together) that break a hard placement rule. Of two VMs in conflict,
+ * the smaller moves. The cooldown after a move (`restMs`) does not apply.
  */
 export function* mendRules(board: Board): Search {
   const offenders: Piece[] = []
@@ -114,12 +114,15 @@ export function* mendRules(board: Board): Search {
   }
 }
 
-/** Moves the piece to a host that has capacity for it, if necessary after another piece has left that host. */
+/**
+ * Moves the piece (a VM, or VMs that move together) to a host that has capacity for it, if necessary after another
+ * piece has left that host.
+ */
 function* relocate(board: Board, piece: Piece): Search<Piece[]> {
   const from = piece.host as Host
   const split = piece.hard.filter((group) => isBroken(group, piece, from))
-  // A move must change the label that the broken tie goes by. For example, another host of the same rack brings the
-  // piece no closer to its group.
+  // A move must change the host label that the broken `apart` or `together` rule compares. For example, another host of
+  // the same rack brings the moved VMs no closer to their group.
   const helps = (to: Host): boolean =>
     piece.refusalBy(from) !== undefined || split.some(({ by }) => placeOf(to, by) !== placeOf(from, by))
   if (byScore(board)(piece).some((to) => helps(to) && board.tryMove(piece, to))) return []

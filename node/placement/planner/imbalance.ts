@@ -14,7 +14,10 @@ export class Imbalance {
     this.hosts = hosts.filter(({ limit }) => limit.cpus > 0 && limit.memoryMiB > 0)
   }
 
-  /** Returns the current imbalance. `after` starts from the hosts as they were at the last call of this method. */
+  /**
+   * Returns how unevenly the hosts' memory and CPUs are committed at present. The method `after` starts from the hosts
+   * as they were at the last call of this method.
+   */
   measure(): number {
     return this.#memory.measure(this.hosts, memoryShare) + this.#cpus.measure(this.hosts, cpuShare)
   }
@@ -55,7 +58,10 @@ class Spread {
     return this.after(0, 0, 0, 0)
   }
 
-  /** Returns the standard deviation after two shares have changed by the given amounts. */
+  /**
+   * Returns the standard deviation of the hosts' committed shares of a resource, after the shares of two hosts have
+   * changed by the given amounts.
+   */
   after(one: number, byOne: number, other: number, byOther: number): number {
     const mean = (this.#sum + byOne + byOther) * this.#perHost
     const variance =

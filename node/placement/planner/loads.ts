@@ -32,12 +32,15 @@ type Line = { readonly values: Float32Array; readonly peak: number; readonly las
 type HostLine = Line & { readonly version: number; excess?: number }
 type Strain = Extract<Reason, { code: 'load' }>
 
-/** The load on one resource (CPU, memory or disk). The series of hosts and pieces are summed when they are first needed. */
+/**
+ * The load on one resource (CPU, memory or disk). The load series of hosts and of pieces (VMs, or sets of VMs that move
+ * together) are summed when they are first needed.
+ */
 class Resource {
   readonly name: keyof Load
   readonly #policy: Policy
   readonly #work: Work
-  /** The weight of each recorded value, in hours. Older values weigh less. */
+  /** The weight of each recorded load value, in hours. Older values weigh less. */
   readonly #weights: Float32Array
   /**
    * The weight of sustained load, in hours. Sustained load also stands in for the part of a day that the recorded
@@ -74,8 +77,8 @@ class Resource {
   }
 
   /**
-   * Returns the host's load above the threshold times its hours, with the piece `plus` added and the piece `minus`
-   * removed.
+   * Returns the host's load above the threshold times its hours, with the piece (a VM, or VMs that move together)
+   * `plus` added and the piece `minus` removed.
    */
   excess(host: Host, plus?: Piece, minus?: Piece): number {
     const own = this.ofHost(host)
@@ -187,7 +190,10 @@ export class Loads {
     return hours / OVERLOAD_SHARE
   }
 
-  /** Returns the hours of overload that a piece would add to a host, or that it causes on its present host. */
+  /**
+   * Returns the hours of overload that a piece (a VM, or VMs that move together) would add to a host, or that it causes
+   * on its present host.
+   */
   harm(piece: Piece, host: Host): number {
     return piece.host === host
       ? this.hours(host) - this.hours(host, undefined, piece)
@@ -228,7 +234,7 @@ export class Loads {
   }
 }
 
-/** Returns the number of values in each load series of a snapshot. */
+/** Returns the number of values in each load series of the planner's snapshot of a site. */
 export function stepsOf({ vms }: Snapshot): number {
   for (const { load } of vms) {
     const series = load?.cpu ?? load?.memory ?? load?.disk

@@ -1,4 +1,7 @@
-/** Turns a snapshot into the objects that the planner moves around. VMs that have to share a host become one piece. */
+/**
+ * Turns a snapshot of a site's hosts and VMs into the objects that the planner moves around, called pieces. VMs that
+ * have to share a host become one piece.
+ */
 import type { Words } from '../../../protocols/phrases.ts'
 import type { HostState, Size, Snapshot, SnapshotHost, SnapshotVm, Tie } from './snapshot.ts'
 import type { Search, Work } from './work.ts'
@@ -19,7 +22,10 @@ export class Host {
   cpus = 0
   memoryMiB = 0
   diskBytes = 0
-  /** A number that changes whenever `pieces` changes, so that caches can be validated. */
+  /**
+   * A number that changes whenever the host's `pieces` (its VMs, grouped if they must share a host) change, so that
+   * caches can be validated.
+   */
   version = 0
 
   constructor(given: SnapshotHost, overcommit: number) {
@@ -44,7 +50,10 @@ export class Host {
 }
 
 export type Group = Required<Tie> & {
-  /** The group's pieces. A piece appears once for each of its VMs in the group. */
+  /**
+   * The group's pieces (VMs, or sets of VMs that must share a host). A piece appears once for each of its VMs in the
+   * group.
+   */
   readonly members: Piece[]
 }
 
@@ -69,8 +78,8 @@ export class Piece {
   }
 
   /**
-   * Returns the resources that the piece adds to a host. A host that is the standby of one of its VMs has committed a
-   * part already.
+   * Returns the resources that this piece (a VM, or VMs that must share a host) adds to a host. A host that is the
+   * standby of one of its VMs has committed a part already.
    */
   sizeOn(host: Host): Size {
     if (!this.#hasStandby) return this.size
@@ -93,8 +102,8 @@ export const placeOf = ({ given: { id, labels } }: Host, by: string): string =>
   by === 'host' ? id : ((labels !== undefined && Object.hasOwn(labels, by) ? labels[by] : undefined) ?? '')
 
 /**
- * Makes the planner's hosts and pieces from a snapshot. The pieces are not put on their hosts yet. A VM whose host is
- * not in the snapshot is left out.
+ * Makes the planner's hosts and pieces (VMs, or sets of VMs that move together) from a snapshot of the site. The pieces
+ * are not put on their hosts yet. A VM whose host is not in the snapshot is left out.
  */
 export function* piecesOf(
   snapshot: Snapshot,
@@ -129,7 +138,7 @@ function groupsOf(vms: readonly SnapshotVm[], hosts: readonly Host[]): Map<Snaps
   for (const tied of Map.groupBy(all, ({ tie }) => `${tie.kind} ${tie.by} ${tie.group}`).values()) {
     const ties = tied.map(({ tie }) => tie)
     const { by, group: name, kind } = ties[0] as Tie
-    // Skip a tie that no move within this site can break, such as `together` by site.
+    // Skip a placement rule that no move within this site can break, such as `together` by site.
     if (kind === 'together' && hosts.every((host) => placeOf(host, by) === placeOf(hosts[0] ?? host, by)))
       continue
     const group: Group = {

@@ -71,8 +71,9 @@ function* stepsOf(board: Board): Search<Step[]> {
 }
 
 /**
- * Returns the piece in whose place this piece moves. Evenness may undo a move of the goal `rules`, and move another
- * member of the group instead. That move is shown with the original reason.
+ * Returns the piece (a VM, or VMs that move together) in whose place this piece moves. The goal `evenness` may undo a
+ * move of the goal `rules`, and move another member of the placement group instead. That move is shown with the
+ * original reason.
  */
 const replacedBy = ({ whys }: Board, piece: Piece): Piece | undefined =>
   whys.get(piece)?.goal === 'evenness'
@@ -107,8 +108,8 @@ export function* weighing(snapshot: Snapshot, policy: Policy, vm: string): Searc
 }
 
 /**
- * Returns the hosts on which the piece would use up the spare capacity for a host failure. If that holds for every host
- * that was tried, it is assumed for the untried hosts too.
+ * Returns the hosts on which the piece (a VM, or VMs that must move together) would use up the spare capacity for a
+ * host failure. If that holds for every host that was tried, it is assumed for the untried hosts too.
  */
 function* neededAsSpare(board: Board, piece: Piece): Search<Host[]> {
   const guard = yield* spareGuard(board)

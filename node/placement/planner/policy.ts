@@ -1,7 +1,10 @@
 /** The planner's goals and settings, with the defaults that a site's policy can change. */
 import { CPU_OVERCOMMIT } from '../../state/capacity.ts'
 
-/** The goals in the order of their priority. No step gives up an earlier goal for a later goal. */
+/**
+ * The placement planner's goals in the order of their priority. No planned step gives up an earlier goal for a later
+ * goal.
+ */
 export const GOALS = [
   /** New VMs, and those of draining and lost hosts, get a host. */
   'hosts',
@@ -15,7 +18,7 @@ export const GOALS = [
   'preferences',
   /** Hosts that are not needed sleep. */
   'power',
-  /** Hosts have committed equal shares of their memory and CPUs. */
+  /** The goal that all hosts have committed equal shares of their memory and CPUs to VMs. */
   'evenness',
 ] as const
 export type Goal = (typeof GOALS)[number]
@@ -29,7 +32,10 @@ export type Policy = {
   readonly keepsSpare: boolean
   /** The number of virtual CPUs allowed for each core. */
   readonly overcommit: number
-  /** The most moves in one plan. Moves of the goal `hosts` count towards the limit, but are made even beyond it. */
+  /**
+   * The most moves in one plan. Moves for the planner's goal `hosts`, which finds a host for new VMs and for those of
+   * draining and lost hosts, count towards the limit, but are made even beyond it.
+   */
   readonly movesMax: number
   /**
    * Three thresholds, as shares of a host's capacity. Load above `noticeAbove` is reported, load above `moveAbove`
@@ -40,7 +46,7 @@ export type Policy = {
   readonly wakeAbove: number
   /** Load counts as sustained once it has lasted this long. */
   readonly lastsMs: number
-  /** How much recorded load a snapshot should have. */
+  /** The length of the load history that the planner's snapshot of the site should contain. */
   readonly windowMs: number
   /** The bytes that a host's disks can read and write in a second. */
   readonly diskBytesPerSecond: number

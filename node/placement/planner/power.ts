@@ -15,7 +15,10 @@ import type { Search } from './work.ts'
 const SETS_UP_TO = 8
 /** A host may sleep if its VMs would have overloaded the other hosts for at most this share of the recent past. */
 const OVERLOADED_SHARE = 0.05
-/** The most failed searches for sets of hosts of one size. In a small site, this lets each single host be tried. */
+/**
+ * The most failed attempts to empty a set of hosts for sleep, for each size of set. In a small site, this lets each
+ * single host be tried.
+ */
 const FAILURES_MAX = SETS_UP_TO
 
 export function* savePower(board: Board): Search {

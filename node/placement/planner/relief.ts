@@ -23,13 +23,13 @@ const SWAP_HOSTS_MAX = 8
 /** The fixed cost of a move, besides its bytes. */
 const FIXED_GIB = 4
 /**
- * The hours of overload that the smallest move must save. The price grows only with the square root of the cost, or
- * large disks would never move.
+ * The hours of host overload that the smallest move must save. The required saving grows only with the square root of
+ * the move's cost, or large disks would never move.
  */
 const MOVE_HOURS = 3.5
 /** The additional hours of overload that a move must save to justify waking a host. */
 const WAKE_HOURS = 3
-/** A preference of weight 50 is worth a move of up to 500 GiB. */
+/** The cost of a move in placement score points per GiB. A preference of weight 50 is worth a move of up to 500 GiB. */
 const POINTS_PER_GIB = 0.1
 /**
  * Converts the points of soft rules into hours of overload, so that soft rules decide between two moves that help
@@ -138,8 +138,8 @@ export function* followPreferences(board: Board): Search {
 }
 
 /**
- * Makes the most profitable of the offered moves and swaps that is possible, and leaves it on the board as tentative.
- * Among offers that differ only by noise, the first wins.
+ * Makes the most profitable of the offered moves and swaps that is possible, and leaves it as a tentative move in the
+ * planner's working placement (the board). Among offers that differ only by noise, the first wins.
  */
 function* takeBest(board: Board, offers: readonly Offer[]): Search<Offer | undefined> {
   let guard: Guard | undefined

@@ -11,15 +11,15 @@ import type { Search } from './work.ts'
 /** The most evaluations (the planner's unit of work) for one attempt to repack the hosts. */
 const WORK_MAX = 400_000
 /**
- * The least penalty for any overflow, as a share of a host. MOVE_SHARE is the penalty for taking a piece from its
- * original host.
+ * The least penalty for overfilling a host by any amount, as a share of a host. MOVE_SHARE is the penalty for taking a
+ * piece (a VM, or VMs that move together) from its original host.
  */
 const OVERFLOW_MIN = 0.02
 const MOVE_SHARE = 0.02
 
 /**
- * Repacks the awake hosts to fit the pieces, and leaves the moves on the board as tentative moves. The moves do not fit
- * in that order, so the caller must find an order with `board.route()`.
+ * Repacks the awake hosts to fit the pieces (VMs, or sets of VMs that move together), and records the moves in `board`
+ * as tentative moves. The moves do not fit in that order, so the caller must find an order with `board.route()`.
  */
 export function* repack(
   board: Board,

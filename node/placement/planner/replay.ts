@@ -9,7 +9,10 @@ import type { Search } from './work.ts'
 const HOUR_MS = 3_600_000
 
 export type Replay = {
-  /** The steps that were taken. `index` is the index of the last load value before the step. */
+  /**
+   * The planner's steps that were taken during the replay. `index` is the index of the last recorded load value before
+   * the step.
+   */
   readonly steps: (Step & { readonly index: number })[]
   moves: number
   movedBytes: number
@@ -25,7 +28,7 @@ export type Replay = {
 
 type Limits = {
   readonly movesPerDay?: number
-  /** Whether steps may be taken after the load value with this index. */
+  /** Whether the replayed policy may take steps, such as moving a VM, after the recorded load value with this index. */
   readonly isOpen?: (index: number) => boolean
 }
 
@@ -80,7 +83,7 @@ export function* replaying(
 const cut = (load: Load | undefined, from: number, to: number): Load =>
   Object.fromEntries(Object.entries(load ?? {}).map(([name, values]) => [name, values.subarray(from, to)]))
 
-/** Returns the snapshot as it would be `elapsedMs` after the steps were taken. */
+/** Returns the planner's snapshot of a site as it would be `elapsedMs` after the planned steps were taken. */
 export function after(snapshot: Snapshot, steps: readonly Step[], elapsedMs: number): Snapshot {
   const moves = new Map(steps.flatMap((step) => (step.kind === 'move' ? [[step.vm, step.to]] : [])))
   const powers = new Map(steps.flatMap((step) => (step.kind === 'move' ? [] : [[step.host, step.kind]])))

@@ -10,12 +10,15 @@ import { type Host, type Piece, ranked } from './pieces.ts'
 import type { Parts } from './steps.ts'
 import { pointsOf, tieAgainst, tieText } from './ties.ts'
 
-/** The points of a host that has committed no memory. */
+/** The points that a host gets in its placement score if none of its memory is committed. */
 const EMPTY_POINTS = 100
 const POINTS_PER_OVERLOAD_HOUR = 50
 /** The penalty for each GiB that a move sends. A host that needs 10 GiB less data may be 10 % fuller. */
 const POINTS_PER_GIB = 1
-/** The fixed cost of a move. Earlier failures multiply the cost, so this makes them count for small VMs too. */
+/**
+ * The fixed cost of a move, in GiB. Earlier failed moves multiply a move's cost, so this fixed part makes failures
+ * count for small VMs too.
+ */
 const FIXED_GIB = 8
 
 export function partsOf(board: Board, piece: Piece, host: Host): Parts {

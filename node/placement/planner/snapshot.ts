@@ -28,11 +28,14 @@ export type SnapshotHost = {
   readonly why?: Words
   /** The host's capacity. `cpus` counts cores. */
   readonly capacity: Size
-  /** The resources that are committed besides the snapshot's VMs: to reservations, and to the ends of moves in progress. */
+  /**
+   * The host's resources that are committed besides the snapshot's VMs: to reservations, and to moves in progress from
+   * or to the host.
+   */
   readonly held?: Size
   /**
-   * The host's labels and `site`, which the `by` of a tie can name besides `host`. All hosts that lack a label count as
-   * having the same value.
+   * The host's labels and `site`, which the `by` of an `apart` or `together` rule can name besides `host`. All hosts
+   * that lack a label count as having the same value.
    */
   readonly labels?: Readonly<Record<string, string>>
   /** Whether a step may put the host to sleep. */
@@ -44,8 +47,8 @@ export type SnapshotHost = {
 }
 
 /**
- * An affinity or anti-affinity rule between the VMs that have a tie of the same kind, group and `by`. Where their ties
- * differ, the strictest settings hold for all.
+ * An affinity or anti-affinity rule, called a tie. It holds between the VMs whose ties have the same `kind`, `group`
+ * and `by`. Where their ties differ, the strictest settings hold for all.
  */
 export type Tie = {
   readonly kind: 'apart' | 'together'
@@ -54,9 +57,9 @@ export type Tie = {
   readonly by: string
   /** For `apart`, the most VMs that may share a host or label value. The default is 1. */
   readonly max?: number
-  /** The tie's weight in points. A tie with a weight is soft. */
+  /** The weight of this `apart` or `together` rule, in points. A rule with a weight is soft. */
   readonly weight?: number
-  /** Whether a VM of a lost host may break the tie. */
+  /** Whether a VM of a lost host may break this `apart` or `together` rule. */
   readonly yieldsToFailover?: boolean
 }
 
@@ -85,8 +88,8 @@ export type SnapshotVm = {
    */
   readonly refusals?: ReadonlyMap<string, Words>
   /**
-   * The VM's points for each host. Higher is better, and 100 points outweigh the difference between an empty and a full
-   * host.
+   * The VM's placement score for each host. Higher is better, and 100 points outweigh the difference between an empty
+   * and a full host.
    */
   readonly scores?: ReadonlyMap<string, number>
   /** The hosts to which the VM moves only if it may not stay where it is. */

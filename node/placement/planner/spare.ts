@@ -85,8 +85,8 @@ function* stillShort(board: Board, hosts: readonly Host[]): Search<Host[]> {
 }
 
 /**
- * Frees capacity on one other host by moving its smallest pieces away. These tentative moves are kept only if all VMs
- * of `lost` then fit on other hosts.
+ * Frees capacity on one other host by moving its smallest pieces (VMs, or sets of VMs that move together) away. These
+ * tentative moves are kept only if all VMs of `lost` then fit on other hosts.
  */
 function* shuffle(board: Board, lost: Host): Search<boolean> {
   lost.state = 'lost'
@@ -100,7 +100,8 @@ function* shuffle(board: Board, lost: Host): Search<boolean> {
       host.pieces.filter((piece) => board.isFree(piece)),
       ({ size }) => size.memoryMiB,
     )
-    // Try each piece alone, and then runs of pieces that are adjacent in size.
+    // Try to move each piece (a VM, or VMs that move together) alone, and then runs of pieces that are adjacent in
+    // size.
     for (let count = 1; count <= MOVES_MAX; count++)
       for (let first = 0; first + count <= free.length && !board.work.isSpent; first++) {
         const choices = (piece: Piece): Host[] =>

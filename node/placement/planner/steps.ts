@@ -36,7 +36,7 @@ export type Step = {
   | { readonly kind: 'sleep' | 'wake'; readonly host: string }
 )
 
-/** A problem that remains after the steps. `vm` and `host` are ids. */
+/** A placement problem that remains after the planner's steps. `vm` and `host` are ids. */
 export type Unmet = {
   readonly goal: Goal
   readonly reason: Reason

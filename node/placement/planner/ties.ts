@@ -1,11 +1,14 @@
 /**
- * Evaluates the ties `apart` and `together` for one piece (a VM, or VMs that move together) on one host, given where
- * the group's other members are.
+ * Evaluates the placement rules `apart` and `together` for one piece (a VM, or VMs that move together) on one host,
+ * given where the other VMs of the rule's group are.
  */
 import { listed } from '../../base/text.ts'
 import { type Group, type Host, type Piece, placeOf, sum } from './pieces.ts'
 
-/** Returns the hard tie that keeps a piece from moving to a host, if any. */
+/**
+ * Returns the hard `apart` or `together` rule that keeps a piece (a VM, or VMs that move together) from moving to a
+ * host, if any.
+ */
 export function tieAgainst(piece: Piece, to: Host): Group | undefined {
   const from = piece.host
   for (const group of piece.hard) {
@@ -15,7 +18,8 @@ export function tieAgainst(piece: Piece, to: Host): Group | undefined {
       continue
     }
     if (!isBroken(group, piece, to)) continue
-    // If a `together` group is already split, a piece may move to where more of its members are.
+    // If a `together` group is already split, a piece (a VM, or VMs that move together) may move to where more of the
+    // group's members are.
     const left =
       from === undefined || placeOf(from, group.by) === placeOf(to, group.by) ? 0 : others(group, piece, from)
     if (others(group, piece, to) <= left) return group
@@ -29,15 +33,17 @@ export const isBroken = (group: Group, piece: Piece, host: Host): boolean =>
     : others(group, piece, host) < others(group, piece)
 
 /**
- * Returns a piece's points on a host from its scores and soft ties. A hard tie that yields to a failover counts too, so
- * that a failover breaks it only as a last resort.
+ * Rates a host for a piece (a VM, or VMs that move together), from the VMs' scores and their soft `apart` and
+ * `together` rules. A hard rule that yields to a failover counts too, so that a failover breaks it only as a last
+ * resort.
  */
 export function pointsOf(piece: Piece, host: Host): number {
   let points = 0
   for (const { scores } of piece.vms) points += scores?.get(host.given.id) ?? 0
   for (const group of piece.soft) {
     const near = others(group, piece, host)
-    // Each VM of the piece counts. If two pieces valued each other differently, one could chase the other without end.
+    // Each VM of the piece (the VMs that move together) adds to the score. If two pieces scored each other's presence
+    // differently, one could chase the other from host to host without end.
     for (let own = ownIn(group, piece); own > 0; own--)
       points += group.weight * (group.kind === 'together' ? near : Math.min(0, group.max - own - near))
   }
@@ -45,10 +51,13 @@ export function pointsOf(piece: Piece, host: Host): number {
   return points - sum(piece.hard, (group) => (isBroken(group, piece, host) ? BROKEN_POINTS : 0))
 }
 
-/** The penalty for breaking a hard tie in a failover. It exceeds all weights of a spec together. */
+/** The penalty for breaking a hard `apart` or `together` rule in a failover. It exceeds all weights of a spec together. */
 const BROKEN_POINTS = 10_000
 
-/** Describes how a piece breaks a tie on a host. The text is meant to follow the host's name. */
+/**
+ * Describes how a piece (a VM, or VMs that move together) breaks an `apart` or `together` rule on a host. The text is
+ * meant to follow the host's name.
+ */
 export function tieText(group: Group, piece: Piece, host: Host): string {
   const { by, kind, max } = group
   const inTheWay = group.members.filter(
@@ -64,8 +73,8 @@ export function tieText(group: Group, piece: Piece, host: Host): string {
 const ownIn = ({ members }: Group, piece: Piece): number => sum(members, (each) => Number(each === piece))
 
 /**
- * Counts the group's other members that share the host or its value of the label `by`. Without `host`, counts them
- * wherever they are.
+ * Counts the other members of an `apart` or `together` group that share the host or its value of the label `by`.
+ * Without `host`, counts them wherever they are.
  */
 function others(group: Group, piece: Piece, host?: Host): number {
   let count = 0
@@ -76,8 +85,8 @@ function others(group: Group, piece: Piece, host?: Host): number {
 }
 
 /**
- * Whether a member counts for a tie. Members of `together` that must all leave their hosts do not hold each other back.
- * A member on a lost host does not run, so it never counts.
+ * Whether a member of a group of VMs counts for the group's `apart` or `together` rule. Members of `together` that must
+ * all leave their hosts do not hold each other back. A member on a lost host does not run, so it never counts.
  */
 const counts = ({ kind }: Group, { host, stays }: Piece, asking: Piece): boolean =>
   host !== undefined &&

@@ -6,9 +6,15 @@
 /** A computation that yields wherever the event loop may have a turn. */
 export type Search<T = void> = Generator<void, T>
 
-/** The evaluations between two pauses. They take a few ms, even before V8 has compiled the code. */
+/**
+ * The number of evaluations after which the planner yields to the event loop. They take a few ms, even before V8 has
+ * compiled the code.
+ */
 const SLICE = 5_000
-/** The budget of evaluations for each goal, about a second of work. The next plan fixes the problems that remain. */
+/**
+ * The planner's budget of evaluations for each of its goals, about a second of work. The next plan fixes the problems
+ * that remain.
+ */
 const GOAL_MAX = 20_000_000
 
 export class Work {

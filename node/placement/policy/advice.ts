@@ -1,6 +1,6 @@
 /**
- * Converts a plan into the forms that a site's log stores: first the leader's advice, then the steps of a job. The
- * functions are pure.
+ * Converts a placement plan into the forms that a site's log stores: first the leader's advice, then the steps of a
+ * job. The functions are pure.
  */
 import { hash } from 'node:crypto'
 import { REASON_LENGTH_MAX } from '../../../protocols/limits.ts'
@@ -33,7 +33,10 @@ export function advisedSteps({ hosts, vms }: Snapshot, { steps }: Plan): Advised
 
 const digestOf = (value: unknown): string => hash('sha256', JSON.stringify(value)).slice(0, 10)
 
-/** Returns the id by which an operator accepts exactly these steps in this order. It is empty if there are no steps. */
+/**
+ * Returns the id by which an operator accepts exactly these steps of the placement planner's advice, in this order. It
+ * is empty if there are no steps.
+ */
 export const idOf = (steps: readonly AdvisedStep[] = []): string =>
   steps.length === 0 ? '' : digestOf(steps.map(({ from, kind, subject, to }) => [kind, subject, from, to]))
 

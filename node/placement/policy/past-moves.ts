@@ -1,6 +1,6 @@
 /**
- * Derives cooldowns, failures and the remaining budget from the earlier moves in the Raft logs. The functions are pure.
- * A move's time is the time in its id, by its source's clock.
+ * Derives the VMs' cooldowns, their failed moves and the remaining budget of moves from the earlier moves in the Raft
+ * logs. The functions are pure. A move's time is the time in its id, by its source's clock.
  */
 import { backoffMs } from '../../base/tasks.ts'
 import { msOfUlid } from '../../base/ulid.ts'
@@ -64,8 +64,8 @@ export function movesLeft(site: SiteState, nowMs: number): number {
 }
 
 /**
- * Returns the failed or cancelled job because of which automatic steps are paused. The pause doubles with each such job
- * in a row, and ends when the policy changes.
+ * Returns the failed or cancelled job because of which the placement policy's automatic steps are paused. The pause
+ * doubles with each such job in a row, and ends when the policy changes.
  */
 export function pausedBy(site: SiteState, nowMs: number): string | undefined {
   const { version = 0 } = site.policies?.at(-1) ?? {}

@@ -11,10 +11,16 @@ import type { Snapshot, SnapshotVm } from '../planner/snapshot.ts'
  * total.
  */
 export const PROGRAM_MS = 1_000
-/** The size limit of the program's output: a few thousand entries, which are validated within a few ms. */
+/**
+ * The size limit of the output of the administrator's placement program: a few thousand entries, which are validated
+ * within a few ms.
+ */
 export const PROGRAM_BYTES_MAX = 256 * 1024
 
-/** The port that runs the program. It calls `done` once, with the program's standard output or with its failure. */
+/**
+ * The function that runs the administrator's placement program. It calls `done` once, with the program's standard
+ * output or with its failure.
+ */
 export type PlacementProgram = (input: string, done: (result: ProgramResult) => void) => void
 export type ProgramResult = { output: string } | { fault: string }
 
@@ -44,7 +50,10 @@ export function inputOf(site: string, { hosts, vms }: Snapshot): string {
   })}\n`
 }
 
-/** Parses the program's output. Returns a string that describes the error if the output is invalid. */
+/**
+ * Parses the output of the administrator's placement program. Returns a string that describes the error if the output
+ * is invalid.
+ */
 export function opinionIn(output: string): Opinion | string {
   try {
     const { data, error } = answer.safeParse(JSON.parse(output.trim() || '{}'))
@@ -56,8 +65,8 @@ export function opinionIn(output: string): Opinion | string {
 }
 
 /**
- * Returns a function that adds the program's scores and vetoes to a VM. A veto keeps a VM from coming to a host, but
- * never moves it away. Unknown names are ignored, because a VM may have been deleted.
+ * Returns a function that adds the scores and vetoes of the administrator's placement program to a VM. A veto keeps a
+ * VM from coming to a host, but never moves it away. Unknown names are ignored, because a VM may have been deleted.
  */
 export function applying(
   { scores, vetoes }: Opinion,

@@ -28,7 +28,7 @@ export type SitePolicy = {
  * dozen.
  */
 const MOVES_PER_DAY = 24
-/** The steps of the two finer tiers of the history (node/rpc/history-tiers.ts). */
+/** The time steps of the two finer resolutions of the load history (node/rpc/history-tiers.ts). */
 const STEP_MS_MIN = 10_000
 const STEP_MS_MAX = 300_000
 /** The most values in one load series. The planner's work grows with this number. */
@@ -141,7 +141,10 @@ const spanText = (ms: number): string =>
 export const priceAt = ({ hourly }: Prices, { day, minute }: WallTime): number =>
   hourly[(((day + 6) % 7) * 24 + Math.floor(minute / 60)) % hourly.length] ?? 0
 
-/** Whether automatic steps may start. `at` is called only if it matters, because a time zone has to be loaded. */
+/**
+ * Whether the site's policy lets automatic steps of the placement planner start at this time. `at` is called only if it
+ * matters, because a time zone has to be loaded.
+ */
 export function isOpen({ hours, prices }: SitePolicy, at: () => WallTime): boolean {
   const window = parseHours(hours)
   if (window !== undefined) return isActive(window, at())

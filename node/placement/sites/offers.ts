@@ -16,9 +16,9 @@ export type Candidate = {
   readonly isOwn: boolean
   /** Whether the VM's data would cross a metered link. */
   readonly isMetered: boolean
-  /** The site's free memory according to its digest. */
+  /** The site's free memory according to its digest, the summary that it gossips. */
   readonly freeMiB: number
-  /** The site's points from the VM's preferences for sites. */
+  /** The score that the VM's placement preferences give this site. */
   readonly points: number
 }
 
@@ -68,7 +68,7 @@ export function shortlist(sites: readonly Candidate[], memoryMiB: number): Candi
     .filter(({ length }) => length > 0)
 }
 
-/** Scores the offers and returns the best first. Offers with equal scores keep their order. */
+/** Scores the sites' offers to host a VM and returns the best first. Offers with equal scores keep their order. */
 export function ranked<O extends Offer>(offers: readonly O[]): (O & Scored)[] {
   const priced = (offer: Offer): number =>
     pricePoints(

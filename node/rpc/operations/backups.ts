@@ -138,8 +138,8 @@ export const BACKUP_QUESTIONS = {
    */
   'backup.tend': {
     params: z.strictObject({ name: vm, rule: backupRule.strip() }),
-    // `isPending` means that no scheduled run has ended since this peer started, so the failures that the host knows
-    // still apply.
+    // `isPending` means that no scheduled backup or restore test has ended since this peer started, so the failures
+    // that the VM's host knows still apply.
     answer: z.object({
       backup: z.string().max(2_000),
       cause: causeView.optional(),

@@ -109,7 +109,7 @@ export const FAILOVER_QUESTIONS = {
   },
   /**
    * Runs the failover on the peer that gets the VM. `point` is the id of a recovery point or of the synchronous copy.
-   * `fork` is the name of the new VM, if a fork is made.
+   * If the failover replaces the VM with a new one (a fork), `fork` is the new VM's name.
    */
   'failover.run': {
     params: z.strictObject({

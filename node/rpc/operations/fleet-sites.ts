@@ -63,7 +63,7 @@ const hostProgress = z.object({
   state: z.enum(['blocked', 'fetching', 'ready', 'updating', 'baking', 'passed', 'kept', 'failed']),
   why: z.string().max(300).optional(),
   revision: z.number(),
-  /** Whether the host is trying out a revision, or uses something other than its last stable revision. */
+  /** Whether the host is trying out a revision of its fleet, or uses something other than its last stable revision. */
   isUnkept: z.boolean().optional(),
   /** Whether the host must restart its peer to keep the fleet revision that it is trying out. */
   holdsLevel: z.boolean().optional(),

@@ -158,7 +158,10 @@ const summary = z.object({
   hasMemory: z.boolean().optional(),
   bytes: z.number(),
   role: z.string().max(16),
-  /** Whether this holder stores the point as deltas, and has yet to hash them into whole images. */
+  /**
+   * Whether the answering peer stores the recovery point as deltas (changed blocks), and has yet to hash them into
+   * whole images.
+   */
   hasChains: z.boolean().optional(),
 })
 export type Summary = z.infer<typeof summary>
@@ -208,14 +211,14 @@ export const POINT_QUESTIONS = {
     }),
     askers: 'mesh',
   },
-  /** Deletes a point that this peer has made as the VM's host. */
+  /** Deletes a recovery point that this peer has made as the VM's host. */
   'point.delete': {
     params: z.strictObject({
       name: vm,
       id: z.ulid(),
       /**
-       * The epoch under which the caller, as the VM's host, has taken the point over. A peer that hosts the VM under a
-       * later epoch keeps the point, because the request is outdated.
+       * The ownership epoch under which the caller, as the VM's host, has taken the recovery point over. A peer that
+       * hosts the VM under a later epoch keeps the point, because the request is outdated.
        */
       takenUnder: shaped(epoch).optional(),
     }),
@@ -247,7 +250,10 @@ export const POINT_QUESTIONS = {
       origin: shaped(origin),
       host: z.string().max(64),
       start: z.boolean(),
-      /** For a fork with placement rules by site, the VM of another site that the fork replaces. */
+      /**
+       * For a fork (a new VM that replaces a lost one) with placement rules by site, the VM of another site that the
+       * fork replaces.
+       */
       replaces: vm.optional(),
       /** The VM whose machine identity the new VM shares (node/vm/twins.ts). */
       twinOf: vm.optional(),

@@ -61,16 +61,16 @@ export const REPLICA_QUESTIONS = {
       keep: z.string().max(64),
       everyMs: z.int().min(1).optional(),
       /**
-       * The deltas that replace the images of some disks. They are not a field of the point, so that a peer of an older
-       * release refuses the request.
+       * The deltas that replace the images of some disks. They are not a field of the recovery point, so that a peer of
+       * an older release refuses the request.
        */
       step: shaped(step).optional(),
     }),
     answer: z.object({
       isStored: z.boolean(),
       /**
-       * Set if the holder cannot apply these deltas. It could apply deltas that begin at the point `from`. Without
-       * `from`, it needs the images.
+       * Set if the replica's holder cannot apply the offered deltas. It could apply deltas that begin at the recovery
+       * point `from`. Without `from`, it needs the whole images.
        */
       refusesStep: z.object({ from: z.ulid().optional() }).optional(),
     }),

@@ -24,8 +24,8 @@ export const PAIR_QUESTIONS = {
     askers: 'site',
   },
   /**
-   * Asks the standby, after a recovery, to promise never to take the VM over under this agreement. `holds` is the epoch
-   * of the caller's grant.
+   * Asks the standby, after a recovery, to promise never to take the VM over under this failover agreement. `holds` is
+   * the epoch of the caller's grant, the record that entitles it to run the VM.
    */
   'pair.waive': {
     params: terms.extend({ holds: shaped(epoch) }),
@@ -73,6 +73,6 @@ export const PAIR_QUESTIONS = {
     answer: z.object({ lacks: why.optional(), cause: causeView.optional() }),
     askers: 'site',
   },
-  /** Tells the standby that its copy has caught up in this session. */
+  /** Tells the standby that its synchronous copy has caught up with the VM's disks in this session. */
   'pair.settle': { params: z.strictObject({ vm, session }), answer: z.unknown(), askers: 'site' },
 } as const

@@ -145,8 +145,8 @@ export const ADMISSIONS = {
   }),
 
   /**
-   * Deletes the record of a spare. `peer` is the spare that has finished replacing its host. Without `peer`, the token
-   * must be unused, and is revoked.
+   * Deletes the record of a spare host. `peer` is the spare that has finished replacing its host. Without `peer`, the
+   * spare's join token must be unused, and is revoked.
    */
   'spare-end': meshRow({ id: ulid, peer: optional(peerId) })({
     level: UNATTENDED,

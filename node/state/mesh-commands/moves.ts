@@ -102,9 +102,9 @@ export const MOVES = {
   }),
 
   /**
-   * Cancels a move. Success means that the move is not taken, and never will be under that epoch. MOVE_TAKEN means that
-   * the take came first. `epoch` is the intent's epoch, so that the cancel of an unknown or long finished move can be
-   * answered too.
+   * Cancels a move. Success means that the destination has not taken the VM, and never will under that epoch.
+   * MOVE_TAKEN means that its `move-take` was committed first. `epoch` is the epoch from the move's `move-intend`, so
+   * that a request to cancel an unknown or long finished move can be answered too.
    */
   'move-cancel': meshRow({
     m: ulid,
@@ -113,11 +113,11 @@ export const MOVES = {
     why: text(300),
     ...begun,
     /**
-     * Set when an operator declares that a destination which has not presented its grants is permanently gone
-     * (design.md, section 3, (d)).
+     * Set when an operator declares that a destination which has not reported its VMs since a recovery of the log is
+     * permanently gone (design.md, section 3, (d)).
      */
     force: since(FORCED_CANCELS, optional(boolean)),
-    /** The destination as the source knows it, because the log may have lost the intent. */
+    /** The move's destination as the source knows it, because the log may have lost the `move-intend` entry. */
     host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
   })({
     // Any peer may ask about a move that is over. Only its source, or the site of a lost source, may cancel the current
@@ -135,7 +135,8 @@ export const MOVES = {
     apply(state, { m, vm, epoch: under, why, force = false, host, ...said }) {
       const known = state.moves[vm]?.m === m ? state.moves[vm] : undefined
       if (known?.state === 'taken') return failed({ code: 'MOVE_TAKEN', vm: known.name, by: known.host })
-      // Only a VM's newest move is stored. If an older move was taken, the VM's home has a higher epoch.
+      // Only a VM's newest move is stored. If the destination of an older move has taken the VM, the record of the VM's
+      // home site has a higher epoch.
       const home = homeOf(state, vm)
       if (known === undefined && compareHomes(home.epoch, under) > 0)
         return failed({ code: 'MOVE_TAKEN', vm, by: home.site })
@@ -144,8 +145,9 @@ export const MOVES = {
       if (isUncertain(state, said, destination)) {
         if (!force)
           return failed({ code: 'UNCERTAIN', vm: known?.name ?? vm, group: 'mesh', host: destination ?? '' })
-        // The new epoch is above any epoch that a `move-take` lost in a recovery gave, so the destination's copy of the
-        // VM ends as soon as its host learns the new epoch.
+        // A recovery may have lost the `move-take` entry that gave the VM to its destination. The new epoch is above
+        // any epoch from such an entry, so the destination's copy of the VM ends as soon as its host learns the new
+        // epoch.
         state.homes[vm] = { site: home.site, epoch: nextHome(home.epoch, generationOf(state)), unsafe: true }
       }
       if (known !== undefined) Object.assign(known, { state: 'cancelled', why, spec: '' })
@@ -155,8 +157,9 @@ export const MOVES = {
 
   /**
    * Takes a VM from a lost site by force, on an operator's order. This is unsafe, because that site may still run the
-   * VM. It is stored as a move that was taken without an offer, so both sites follow it like any other move. It ends
-   * any move that was intended. `epoch` is the epoch of the VM's recovery point.
+   * VM. It is stored as a move that the destination completed without an offer from the source, so both sites follow it
+   * like any other move. It ends any move of the VM that is still undecided. `epoch` is the epoch of the VM's recovery
+   * point.
    */
   'vm-recover': meshRow(withVmRecord({ ...recoveryFields, spec: specText, disks, recovered }))({
     level: PAIRS,
@@ -187,8 +190,8 @@ export const MOVES = {
   }),
 
   /**
-   * Passes a requested power state on to the VM's present home. The request reached a former home, which was cancelling
-   * move `m` after `m` had already been taken.
+   * Passes a requested power state on to the VM's present home site. The request reached a former home site, which was
+   * cancelling move `m` after its destination had already taken the VM.
    */
   'move-wish': meshRow({ m: ulid, vm: vmId, ...pendingPower })({
     level: MOVES_ACROSS_RECOVERIES,
@@ -203,9 +206,9 @@ export const MOVES = {
   }),
 
   /**
-   * Deletes the newest move of a VM that its home site has deleted under this epoch. The record of the home stays as a
-   * tombstone. From that record, a former home that was cut off learns that its copy is void, and a source that cancels
-   * an old move learns that the move was taken.
+   * Deletes the newest move of a VM that its home site has deleted under this epoch. The record of the VM's home site
+   * stays as a tombstone. From that record, a former home site that was cut off learns that its copy is void, and a
+   * source that cancels an old move learns that the destination has taken the VM.
    */
   'vm-deleted': meshRow({ vm: vmId, epoch })({
     by: HOME,

@@ -76,8 +76,9 @@ export const NETWORK_COMMANDS = {
         total - blocksOf(network, owner.pool).length,
         Math.max(Number(isEmpty), spareBlocks(state, network)),
       )
-      // Each recovery reverses the order of allocation. A lost site reports no blocks, although its VMs may come back,
-      // and the blocks that lost entries gave it are the first free blocks in the old order.
+      // Each recovery of the mesh's log reverses the order in which address blocks are allocated. A lost site reports
+      // no blocks, although its VMs may come back, and the blocks that lost log entries gave it are the first free
+      // blocks in the old order.
       const order = Array.from({ length: blockCount(network) }, (_, at) => at)
       for (const at of (state.recovery?.before?.length ?? 0) % 2 === 0 ? order : order.reverse())
         if (network.blocks[at] === undefined && lacking-- > 0) network.blocks[at] = { ...owner }
@@ -86,8 +87,8 @@ export const NETWORK_COMMANDS = {
   }),
 
   /**
-   * Reports, after a recovery of the mesh's group, the blocks from which the site has issued addresses, or in which its
-   * VMs have addresses.
+   * Reports, after a recovery of the mesh's group, the network's address blocks from which the site has issued
+   * addresses, or in which its VMs have addresses.
    */
   'blocks-report': meshRow({
     network: ulid,

@@ -82,9 +82,9 @@ export const PEERS = {
   }),
 
   /**
-   * Removes a peer from the mesh. Grants and homes stay, and a host that has not presented its grants after a recovery
-   * still has to. `orphans` is the number of VMs on the peer, and `by` is the peer at which the operator gave the
-   * command.
+   * Removes a peer from the mesh. Grants (hosts' rights to run VMs) and the VMs' home sites stay, and a host that has
+   * not presented its grants after a recovery still has to. `orphans` is the number of VMs on the peer, and `by` is the
+   * peer at which the operator gave the command.
    */
   'peer-remove': meshRow({
     peer: peerId,
@@ -178,7 +178,8 @@ export const PEERS = {
       if (failure !== undefined) return failed(failure)
       state.sites = without(state.sites, command.site)
       if (level >= TRANSITIONS) cancelMovesFrom(state, command.site)
-      // A host that brings the site back registers its generation again.
+      // The generation of the site's group can be forgotten, because a host that brings the site back registers it
+      // again.
       if (state.generations !== undefined) delete state.generations[command.site]
       return ok(undefined)
     },

@@ -80,7 +80,10 @@ export const QUEUE_COMMANDS = {
   }),
 }
 
-/** Whether a queued command may be dropped: its site has not taken it, or has no peers left that could end it. */
+/**
+ * Whether a queued command may be dropped: its site has not yet accepted it for execution, or has no peers left that
+ * could end it.
+ */
 export const mayDrop = (state: MeshState, { isTaken, site }: Queued): boolean =>
   !isTaken || peersOfSite(state, site).length === 0
 

@@ -14,8 +14,8 @@ import { disks } from '../vm-spec.ts'
 
 export const RECOVERIES = {
   /**
-   * Presents a grant that a host holds. The grant proves a completed move that this log may have lost. The VM's home
-   * site with the higher epoch wins.
+   * Reports a grant (a right to run a VM) that a host holds to the recovered log. The grant proves a completed move
+   * that this log may have lost. The VM's home site with the higher epoch wins.
    */
   'present-grant': meshRow({ peer: peerId, generation, vm: vmId, epoch, disks })({
     by: itself('peer'),
@@ -28,11 +28,12 @@ export const RECOVERIES = {
       const move = state.moves[vm]
       if (move === undefined || compareHomes(move.epoch, held) >= 0) return ok(undefined)
       if (move.state !== 'intended') return ok(undefined)
-      // The peer has taken this move, or a later move that the log has lost. Either way, this move is over.
+      // The peer has become the VM's owner through this move, or through a later move that the log has lost. Either
+      // way, this move is over.
       if (move.host === peer) {
         Object.assign(move, { state: 'taken', disks: captured })
         // The move may have been committed in a generation of this log that has since been replaced. Record that
-        // generation, so that `takenEpoch` gives the grant's epoch.
+        // generation, so that `takenEpoch` gives the epoch under which the host holds the VM.
         if (level >= MOVES_ACROSS_RECOVERIES && held[0] > 0) move.generation = held[0]
       } else
         Object.assign(move, { state: 'cancelled', why: reasonAt({ say: 'later-move' }, level), spec: '' })
@@ -40,7 +41,7 @@ export const RECOVERIES = {
     },
   }),
 
-  /** Records that a host has presented all its grants. */
+  /** Records that a host has reported all its grants (its rights to run VMs) after a recovery of the log. */
   presented: meshRow({ peer: peerId, generation })({
     by: itself('peer'),
     uncommitted: 'dropped',

@@ -39,7 +39,8 @@ export const VIEWERS = {
   'viewer-token-revoke': meshRow({ id: ulid })({
     level: VIEWER_TOKENS,
     by: OPERATOR,
-    // A recovery applies a revocation, because it ends no grant, and a leaked token must not become valid again.
+    // A recovery of the log applies an uncommitted revocation, because it ends no host's right to run a VM, and a
+    // leaked token must not become valid again.
     uncommitted: 'applied',
     apply({ viewerTokens: all = {} }, { id }) {
       const found = all[id]

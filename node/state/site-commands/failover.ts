@@ -1,6 +1,6 @@
 /**
- * Commands about synchronous copies (protocols/pairs.ts). A host's `pair-set` that disarms a VM competes with the
- * standby's `pair-take`, and the first of them in the log wins.
+ * Commands about synchronous copies (protocols/pairs.ts). A host's `pair-set` that turns off a VM's automatic takeover
+ * competes with the standby's `pair-take`, which takes the VM over. The first of them in the log wins.
  */
 import { nextPlacement } from '../../../protocols/epoch.ts'
 import { PAIRS } from '../../../protocols/features.ts'
@@ -28,7 +28,8 @@ export const PAIR_COMMANDS = {
   'pair-set': siteRow({ vm: vmId, ...PAIR_TERMS, generation: siteGeneration })({
     level: PAIRS,
     by: HOST,
-    // A recovery may drop this command, because the VM's host proposes the pair's newest state again.
+    // A recovery of the site's log may drop this command, because the VM's host proposes the newest state of its
+    // pairing with the standby again.
     uncommitted: 'dropped',
     apply(state, { vm: id, ...terms }) {
       const vm = state.vms[id]

@@ -81,8 +81,8 @@ export const FLEET_ENTRIES = {
   }),
 
   /**
-   * The VM's host reports the label of system disks that are not those of the renewal `expected`. The site's leader then
-   * compares that label with the revision that it wants.
+   * The VM's host reports the label of system disks that do not come from the disk update (renewal) `expected`. The
+   * site's leader then compares that label with the fleet revision that it wants.
    */
   'disk-label': siteRow({
     vm: vmId,

@@ -51,8 +51,8 @@ export const HOSTS = {
   }),
 
   /**
-   * Deletes the host record of a removed peer, so that it gets no more VMs. The peer keeps its VMs and grants, and
-   * still has to present the grants after a recovery.
+   * Deletes the host record of a removed peer, so that it gets no more VMs. The peer keeps its VMs and its records that
+   * it may run them (grants), and still has to report those records after a recovery of the log.
    */
   'host-leave': siteRow({ host: peerId })({
     by: VOTER,
@@ -75,8 +75,8 @@ export const HOSTS = {
     by: OPERATOR,
     uncommitted: 'applied',
     apply(state, { id, nowMs, ...invitation }) {
-      // Only expired invitations of VMs, whose ids have a hyphen, are dropped. A host may be in transit for weeks
-      // between its join and its first start.
+      // Expired invitations (advance permissions to enter this site) are dropped only for VMs, whose ids have a hyphen.
+      // A host may be in transit for weeks between its join and its first start.
       const kept = Object.entries(state.invitations ?? {}).filter(
         ([key, { untilMs }]) => key !== id && (nowMs <= untilMs || !key.includes('-')),
       )
@@ -85,7 +85,7 @@ export const HOSTS = {
     },
   }),
 
-  /** Records that a host has presented all its grants after a recovery. */
+  /** Records that a host has reported all its grants (its stored rights to run VMs) after a recovery of the site's log. */
   presented: siteRow({ host: peerId, generation })({
     by: itself('host'),
     uncommitted: 'dropped',

@@ -108,8 +108,8 @@ export const MOVES = {
   }),
 
   /**
-   * Cancels a move. Success means that the move is not taken, and never will be under that epoch. MOVE_TAKEN means that
-   * the take came first.
+   * Cancels a move. Success means that the destination has not taken the VM, and never will under that epoch.
+   * MOVE_TAKEN means that the destination took the VM first.
    */
   'vm-move-cancel': siteRow({
     m: ulid,
@@ -143,16 +143,17 @@ export const MOVES = {
       const isTaken = vm.ended?.m === m && vm.ended.how === 'taken'
       if (isTaken || (marked === undefined && compareEpochs(vm.epoch, command.epoch) > 0))
         return failed({ code: 'MOVE_TAKEN', vm: vm.name, by: vm.host })
-      // For a move to another site, the mesh's log decides whether a lost generation took it. The VM's `move` in this
-      // log proves nothing.
+      // For a move to another site, the mesh's log decides whether the move was completed in a log generation that a
+      // recovery has lost. The VM's `move` in the site's log proves nothing.
       const leavesSite =
         marked !== undefined && state.hosts[marked.host] === undefined && !isUnheard(state, marked.host)
       const host = marked?.host ?? command.host
       if (vm.ended?.m !== m && !leavesSite && isUncertain(state, command, host)) {
         if (command.force !== true)
           return failed({ code: 'UNCERTAIN', vm: vm.name, group: 'site', host: host ?? '' })
-        // The new epoch is above any epoch that a `vm-take` lost in a recovery gave, so the destination's copy of the
-        // VM ends as soon as its host learns the new epoch.
+        // A recovery may have lost a `vm-take`, the entry that gives the VM to the move's destination. The new
+        // ownership epoch is above any epoch that such an entry gave, so the destination's copy of the VM ends as soon
+        // as its host learns the new epoch.
         vm.epoch = nextPlacement(vm.epoch, generationOf(state))
         delete vm.move
         vm.ended = { m, how: 'cancelled', why, unsafe: true }
@@ -164,8 +165,8 @@ export const MOVES = {
   }),
 
   /**
-   * Raises a VM's epoch after a forced cancel in the mesh's log has given its home a new epoch. The VM stays, and
-   * continues under that epoch.
+   * Raises a VM's epoch after the forced cancellation of its move in the mesh's log has given its home site a new
+   * epoch. The VM stays, and continues under that epoch.
    */
   'vm-raise': siteRow({ vm: vmId, epoch })({
     level: FORCED_CANCELS,

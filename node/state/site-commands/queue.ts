@@ -11,7 +11,10 @@ import type { SiteState } from '../site.ts'
 
 const ticketField = { queued: since(FLEETS, optional(ticket)) }
 
-/** Wraps the row of a VM's command so that it can carry out a queued command, whose ticket it then checks and records. */
+/**
+ * Wraps the row (definition) of a VM's log command so that it can carry out a queued command. It then checks and
+ * records the ticket that identifies the queued command.
+ */
 export const queueable = <Row extends AnyRow<SiteState>>(
   row: Row,
 ): Row & { readonly fields: typeof ticketField } => ({

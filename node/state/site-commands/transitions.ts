@@ -80,9 +80,11 @@ export const TRANSITION = {
       const isSynchronous = kind === 'pair-take' && !('force' in step && step.force)
       if (at.level >= STACKS && origin !== undefined && !isSynchronous)
         changeRecord(state, vm, { restoredBy: origin.id }, at)
-      // Disks that do not come from a recovery point are the VM's newest, so a volume that they lack was released.
+      // Volumes are recorded as lost only if the disks come from a recovery point. Other disks are the VM's newest, so
+      // a volume that they lack was released.
       if (before !== undefined && origin !== undefined) loseVolumes(state, before, vm)
-      // A host that presents the VM's place in its fleet has said what its disks are.
+      // The fleet's state is not adjusted to the new disks if the host presents the VM's fleet membership, because that
+      // already says what the disks are.
       if ('membership' in step) return outcome
       settleTrial(state, kind, before, vm, revision)
       changeRecord(state, vm, { hasNewMembership: fleetOfVm(state, vm.id) !== undefined }, at)

@@ -41,7 +41,7 @@ import { leaveVolumesToStandby } from '../inventory.ts'
 export const VMS = {
   /**
    * Creates a VM. The proposer has chosen the host, so of the placement rules only the host's capacity and the VM's
-   * ties are checked here.
+   * `apart` and `together` rules are checked here.
    */
   'vm-create': siteRow(
     withVmRecord({
@@ -83,19 +83,22 @@ export const VMS = {
     },
   }),
 
-  /** Sets a VM's desired power state. The latest request wins, at whichever home of the VM it was made. */
+  /**
+   * Sets a VM's desired power state. The latest request wins, whichever site the VM belonged to when the request was
+   * made.
+   */
   'vm-want': siteRow({
     vm: vmId,
     wanted,
     kill: boolean,
     /**
      * A move that does not block this command, because its source is cancelling it or holding it back for the command.
-     * If that move was already taken, the VM has left with the old power state.
+     * If the destination has already committed that move, the VM has left with the old power state.
      */
     cancelling: since(STOPS_WHILE_CANCELLING, optional(ulid)),
     /**
-     * Set if the request was made at an earlier home, after the VM had left. It has the VM's newest move, and the time
-     * of the request.
+     * Set if the request was made at a site that the VM had already left. It has the VM's newest move, and the time of
+     * the request.
      */
     carried: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, atMs: agreedMs }))),
     /**
@@ -104,8 +107,8 @@ export const VMS = {
      */
     askedMs: since(PAIRS, optional(agreedMs)),
     /**
-     * Whether the VM's host reports the request late (node/reconcile/wishes.ts). It then counts only if there was no
-     * later request.
+     * Whether the VM's host reports the request late, having stored it only locally while its site had no majority
+     * (node/reconcile/wishes.ts). It then counts only if there was no later request.
      */
     isWish: since(PAIRS, optional(boolean)),
   })({
@@ -214,7 +217,7 @@ export const VMS = {
     },
   }),
 
-  /** The host reports that guest, disks and grant are deleted. */
+  /** The host reports that it has deleted the VM's guest, its disks, and the grant that entitled the host to run it. */
   'vm-gone': siteRow({ vm: vmId, epoch })({
     by: HOST,
     uncommitted: 'dropped',
@@ -231,9 +234,10 @@ export const VMS = {
 }
 
 /**
- * Deletes a VM whose host is declared permanently gone. If that host returns, the higher epoch ends its grant: the
- * guest is stopped, and its disks stay as a kept copy. A move inside the site ends too, because its take finds no VM.
- * During a move to another site the deletion is refused, because that move may already be taken.
+ * Deletes a VM whose host is declared permanently gone. If that host returns, the higher epoch ends its right to run
+ * the VM: the guest is stopped, and its disks are archived there. A move inside the site ends too, because the
+ * `vm-take` entry that would complete it finds no VM. During a move to another site the deletion is refused, because
+ * the mesh's log may already have completed that move.
  */
 function deleteLost(state: SiteState, vm: SiteVm, level: number): Outcome<Epoch> {
   if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)

@@ -24,7 +24,10 @@ export const WITHDRAWALS = {
   }),
 }
 
-/** Wraps the row of a command, so that the command is refused after its origin was withdrawn. */
+/**
+ * Wraps the definition of a log command, so that the command is refused once its proposal, which `origin.id`
+ * identifies, was withdrawn.
+ */
 export const withdrawable = <Row extends AnyRow<SiteState>>(row: Row): Row => ({
   ...row,
   apply: (state: SiteState, command: { origin?: { id: string } }, at: At) =>

@@ -29,7 +29,10 @@ export type Job = {
   readonly atEnd: (release: () => void) => void
   readonly phase: (phase: string) => void
   readonly progress: (figures: Figures) => void
-  /** Gets the name of the site whose budget the job waits for, and an empty text when it continues. */
+  /**
+   * Is called with the name of the site whose traffic budget the job waits for, and with an empty text when the job
+   * continues.
+   */
   readonly onWait: (site: string) => void
 }
 

@@ -124,7 +124,7 @@ export function translateCompose(document: YamlDocument, terms: ComposeTerms): C
   }
 }
 
-/** The state that all services of a file share. The keys of `images` are the commands that import the images. */
+/** The state that all services of a Compose file share. The keys of `images` are the commands that import the images. */
 type Whole = {
   readonly project: Project
   readonly storage: Storage

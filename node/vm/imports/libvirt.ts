@@ -13,7 +13,10 @@ import {
 } from './foreign-vm.ts'
 import type { Element } from './xml.ts'
 
-/** The children of each element that are translated, or that every VM has in some form. */
+/**
+ * For each element of a libvirt domain, the child elements that the import translates, or that every VM has in some
+ * form.
+ */
 const CARRIED = {
   domain:
     /^(name|uuid|memory|currentMemory|vcpu|os|features|clock|devices|metadata|on_(poweroff|reboot|crash)|pm|resource|seclabel)$/,

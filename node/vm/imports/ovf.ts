@@ -21,12 +21,12 @@ const CARRIED =
   /^(Info|Name|OperatingSystemSection|VirtualHardwareSection|BootOrderSection|ProductSection|Machine)$/
 const CARRIED_CONFIG = /^(firmware|uuid|bootOptions\.efiSecureBootEnabled|(tools|powerOpInfo)\..*)$/
 /**
- * The most hardware items in one description. It bounds the work, because each disk searches all items for its
+ * The most hardware items in one OVF description. It bounds the work, because each disk searches all items for its
  * controller.
  */
 const ITEMS_MAX = 1_024
 
-/** A file of the package. A chunked file is stored as NAME.000000000 and so on. */
+/** A file of an OVF package. A chunked file is stored as NAME.000000000 and so on. */
 type Reference = { readonly bytes: number; readonly isChunked: boolean; readonly isPacked: boolean }
 
 export type Ovf = { readonly vm: ForeignVm; readonly references: ReadonlyMap<string, Reference> }

@@ -20,7 +20,10 @@ const AT = { names: 2_044, texts: 3_068, devices: 4_096, blobs: 12_288 }
 const ENTRIES = 256
 /** The largest header, which has space for ENTRIES configuration files of 64 KiB. */
 const HEADER_BYTES_MAX = 17 * MIB
-/** The largest total size of all devices. The bitmap with one bit for each cluster then takes 128 MiB. */
+/**
+ * The largest total size of all disk devices in a Proxmox VMA backup. The bitmap with one bit for each cluster then
+ * takes 128 MiB.
+ */
 const BYTES_MAX = 4 * IMAGE_BYTES_MAX
 
 type Device = { readonly name: string; readonly bytes: number; readonly seen: Uint8Array }

@@ -1,6 +1,7 @@
 /**
- * Checks that what a host has applied is never undone. A recovered log may lose commands, but a command that has reached
- * the grant on the VM's host stays in effect until another command changes the same property.
+ * Checks that what a host has applied is never undone. A recovered log may lose commands, but a command that has
+ * reached the grant (the host's stored record of its right to run the VM) stays in effect until another command changes
+ * the same property.
  */
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
@@ -11,7 +12,10 @@ import type { Flag, Orders } from '../orders.ts'
 import type { Shops } from '../shops.ts'
 import { allows, isDrill } from './changes.ts'
 
-/** A grant with its properties, and for each property the time at which the host applied its present value. */
+/**
+ * A grant (a host's record of its right to run a VM) with the VM's properties in it, and for each property the time at
+ * which the host applied its present value.
+ */
 type Seen = { readonly grant: Grant; readonly aspects: Aspects; readonly appliedMs: Map<string, number> }
 
 export class Applied {
@@ -52,7 +56,8 @@ export class Applied {
       const from = before.aspects[key] ?? ''
       const to = aspects[key] ?? ''
       if (from === to) continue
-      // A command that was typed into the recovered log counts even if the host applied one of the old log later.
+      // An operator's command that went into the recovered Raft log justifies a change, even if the host applied a
+      // command of the old log later.
       const sinceMs = Math.min(appliedMs.get(key) ?? 0, this.#begunMs.get(grant.generation) ?? 0)
       const isAsked = (): boolean =>
         this.#orders.about(grant.vm, sinceMs).some((order) => allows(order, key, to))

@@ -200,7 +200,8 @@ export class Data {
         `${here.site}/${spec.name}`,
         `${volume ?? `disk ${slot}`} has ${describe(found)} on ${host.terms.name}, after ${describe(known?.last)}`,
       )
-    // A lost host that returns runs its guest for a moment. The disks have left with the VM all the same.
+    // A lost host that returns runs its outdated guest for a moment. The disk's recorded site is not changed for that
+    // guest, because the disks have left with the VM.
     const home = this.#homes.get(vm)
     if (home && compareHomes(guest.epoch, home.epoch) < 0) {
       if (known === undefined) return
@@ -237,7 +238,8 @@ export class Data {
       each !== disk && each.volume === disk.volume && each.site === disk.site
     if (disk.vm === vm && follows(found, disk.last) && this.#disks.values().some(isNamesake))
       this.#disks.delete(disk)
-    // The recovery of a site brings a volume along in the state of its replica, and so does a fork of a dead host's VM.
+    // The recovery of a site brings a volume along in the state of its replica, and so does a fork, the new VM that
+    // replaces a dead host's VM.
     const hasCome =
       disk.vm === vm ||
       (disk.site !== host.terms.site && this.siteOf(disk.vm) === host.terms.site) ||
@@ -301,7 +303,7 @@ export class Data {
 export const nameOf = ({ site, slot, volume }: Disk): string =>
   volume === undefined ? `disk ${slot}` : `volume ${site}/${volume}`
 
-/** Whether `stamp` is `earlier`, or was written on top of it. */
+/** Whether `stamp`, a numbered value that a guest has written to its disk, is `earlier` or was written on top of it. */
 export function follows(stamp: Stamp | undefined, earlier: Stamp | undefined): boolean {
   if (earlier === undefined) return true
   let at = stamp
@@ -309,7 +311,10 @@ export function follows(stamp: Stamp | undefined, earlier: Stamp | undefined): b
   return at === earlier
 }
 
-/** Returns whether the stamp was written to this disk, or to a disk from which this disk was copied. */
+/**
+ * Returns whether the stamp (a numbered test write) was written to this disk, or to a disk from which this disk was
+ * copied.
+ */
 function isRelated(stamp: Stamp, disk: Disk): boolean {
   for (let at = disk.last; at !== undefined; at = at.after) if (at.disk === stamp.disk) return true
   return stamp.disk === disk

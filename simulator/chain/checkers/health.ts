@@ -34,7 +34,8 @@ function whyNotAsWanted(shops: Shops, vm: Vm): string | undefined {
   if (isDrill(vm.spec)) return isInTrial(shops, vm) ? undefined : 'is left from a drill'
   if (deleting) return 'is not deleted'
   if (move !== undefined && !isAwaited(shops, move.host)) return 'is in a move'
-  // A drained host may be off for maintenance, and a stopped VM does not need it.
+  // A stopped VM on a dead host is no problem if the host is drained. Such a host may be off for maintenance, and a
+  // stopped VM does not need it.
   if (shops.dead.has(vm.host))
     return wanted === 'stopped' && isDrained(shops, vm.host) ? undefined : 'is on a dead host'
   if (wanted === 'stopped') return guest && 'runs although it was stopped'

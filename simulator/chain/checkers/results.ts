@@ -46,8 +46,8 @@ export class Results {
   }
 
   /**
-   * Records the snapshots, scheduled recovery points and backups that exist. No retention rule of the chain lets any of
-   * them expire within a run.
+   * Records the snapshots, scheduled recovery points and backups that exist. No retention rule in the `chain` scenario
+   * lets any of them expire within a run.
    */
   look(): void {
     for (const vm of this.#shops.vms().values())

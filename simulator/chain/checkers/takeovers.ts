@@ -1,6 +1,6 @@
 /**
- * Checks that the standby of an *armed* VM can really start it. After an automatic takeover a guest must run, unless
- * another fault or command has interfered.
+ * Checks that the standby of a VM that is armed for automatic takeover can really start it. After such a takeover a
+ * guest must run, unless another fault or command has interfered.
  */
 import type { SimHost } from '../../host.ts'
 import type { Flag, Orders } from '../orders.ts'
@@ -25,7 +25,7 @@ export class Takeovers {
   }
 
   /**
-   * Flags armed VMs that have not started in time after a takeover.
+   * Flags VMs with automatic failover that have not started in time after a takeover by their standby.
    * @param isCalm Returns whether `host` has had no fault since `sinceMs`.
    */
   look(isCalm: (host: SimHost, sinceMs: number) => boolean): void {

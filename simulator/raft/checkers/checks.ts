@@ -16,7 +16,7 @@ type Named = { readonly [K in keyof Hooks]-?: NonNullable<Hooks[K]>[] }
 export class Checks {
   readonly #scene: Scene
   readonly #hooks: Named
-  /** Whether a full check is due soon, after a commit, an election or a fault. */
+  /** Whether a full check of the Raft invariants is due soon, after a commit, an election or a fault. */
   #due = false
 
   constructor(scene: Scene, rows: readonly Checker[] = CHECKERS) {

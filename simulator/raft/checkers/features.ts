@@ -24,7 +24,10 @@ type Upgraded = Pick<MemberView, 'id' | 'raft' | 'machineIndex'> & {
   bytes(): Uint8Array
 }
 
-/** Whole states are compared at every 16th entry, because encoding one costs more than applying an entry. */
+/**
+ * The members' whole states are compared only at every 16th log entry, because encoding a state costs more than
+ * applying an entry.
+ */
 const EVERY = 16
 
 export class FeatureChecks {

@@ -1,4 +1,7 @@
-/** What a checker sees of a member: the core, its disk, and both as they were after the previous event. */
+/**
+ * What a checker sees of a simulated Raft member: its Raft core, its disk, and both as they were after the previous
+ * event.
+ */
 import type { MemberId } from '../../../protocols/raft/member.ts'
 import type { Raft } from '../../../protocols/raft/raft.ts'
 import type { Configuration, Entry, Role } from '../../../protocols/raft/types.ts'

@@ -1,4 +1,7 @@
-/** Changes of members, and logs that are replaced, applied and compacted at the worst moment (J7 to J14, J19). */
+/**
+ * Raft scenarios with changes of members, and with logs that are replaced, applied and compacted at the worst moment
+ * (the bugs J7 to J14 and J19; see simulator/planted/raft-bugs.ts).
+ */
 import type { Member } from '../member.ts'
 import type { RaftScenario } from '../scenario.ts'
 import { atEachElection, SLOW_DISK, spares, strikeLeaders } from './strikes.ts'

@@ -30,7 +30,7 @@ export type Step = {
 
 export type Run = {
   readonly steps: readonly Step[]
-  /** The script with the new output. */
+  /** The test script, with the output of this run in place of the recorded output. */
   readonly text: string
 }
 

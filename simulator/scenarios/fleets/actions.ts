@@ -1,4 +1,7 @@
-/** What happens to a shop in the scenario `fleets`: faults, commands of its staff, and commands that the office queues for it. */
+/**
+ * What happens to a shop (a site of a simulated retail chain) in the scenario `fleets`: faults, commands of its staff,
+ * and commands that the chain's office queues for it.
+ */
 import type { Answer, Method } from '../../../node/rpc/operations.ts'
 import type { Aspect, FleetSite } from '../../checkers/fleet-site.ts'
 import type { Cluster } from '../../cluster.ts'
@@ -89,7 +92,8 @@ function change(
   const at = stage.dice.pick(shop.hosts)
   if (!shop.vms.has(name) || !at.running) return
   if (reportAt(at)?.state === 'updating') stage.moment('local change during an update')
-  // A local start need not last, because a prune or a lower count of the fleet may stop the VM again.
+  // A VM that the site's own staff have started need not stay running, because the fleet may stop it again by pruning
+  // the site or lowering its number of VMs.
   type(stage, at, method, { name, ...params }, shop.asked(name, aspect, value, value !== 'running'))
 }
 
@@ -101,9 +105,9 @@ function cut(stage: Stage, shop: FleetSite): void {
 }
 
 /**
- * Queues a command for a shop that is cut off. As soon as the command is carried out, the shop is cut off again, so
- * that the answer may be lost. The shop's operators also undo the change, so that a wrongly repeated command would take
- * effect again.
+ * Queues a command for a shop (a site of the fleet) that is cut off. As soon as the command is carried out, the shop is
+ * cut off again, so that the answer may be lost. The shop's operators also undo the change, so that a wrongly repeated
+ * command would take effect again.
  */
 function queue(stage: Stage, shop: FleetSite): void {
   const {

@@ -24,7 +24,8 @@ const INTERVENTIONS: Record<string, Intervention> = {
   recover({ cluster, dice, moment }, { apart, rest, move }) {
     const group = move !== undefined && dice.chance(0.7) ? ownerOf(move) : pickGroup(dice)
     const both = dice.chance(0.3)
-    // The recovery mostly avoids the move's destination, whose running peer remembers the move.
+    // The Raft group is mostly recovered on a host other than the move's destination, whose running peer remembers the
+    // move.
     const others = apart.filter((host) => host !== move?.destination)
     const first = dice.pick(others.length > 0 && dice.chance(0.7) ? others : apart)
     byHand(first, (up) => first.recover(group(first), up))

@@ -9,7 +9,7 @@ import { type Move, type Phase, PHASES } from './moves.ts'
 import type { Stage } from './stage.ts'
 
 type Plot = {
-  /** The cut comes when a move is in this phase. */
+  /** The network is cut when a move is in this phase. */
   readonly phase: Phase
   /** Returns the hosts to cut off. */
   side(move: Move | undefined): SimHost[]
@@ -26,11 +26,14 @@ const AIMED = [
   { every: 8, first: 5, plot: withdrawnOffer },
   { every: 16, first: 11, plot: forcedCancel },
 ]
-/** The delay before the forced cancel. By then the recovered peer is up, and the cut has not healed. */
+/**
+ * The delay before the move is cancelled by force. By then the recovered peer is up, and the network partition has not
+ * healed.
+ */
 const FORCE_MS = 3_500
 /**
- * The time that the destination needs to make the disks. It must still be busy when the group is recovered, up to 9.5 s
- * after the cut.
+ * The time that a move's destination needs to make the disks. It must still be busy when the Raft group is recovered,
+ * up to 9.5 s after the network is cut.
  */
 const PREPARE_MS = 11_000
 
@@ -45,8 +48,9 @@ const byChance = (stage: Stage): Plot => ({
 })
 
 /**
- * Returns a plot in which a move's destination holds an offer of the VM that the source withdraws. A host that was cut
- * off with the destination then recovers their site's group, whose log still has the move as intended.
+ * Returns a plan for a network cut in which a move's destination holds an offer of the VM that the source withdraws. A
+ * host that was cut off with the destination then recovers their site's group, whose log still has the move as
+ * intended.
  */
 function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
   const [founder] = cluster.hosts
@@ -76,8 +80,9 @@ function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
 }
 
 /**
- * Returns a plot in which a move's source is cut off while its offer of the VM is open, recovers its site's group, and
- * cancels the move by force. No log on the source's side shows whether the VM was taken.
+ * Returns a plan for a network cut in which a move's source is cut off while its offer of the VM is open, recovers its
+ * site's group, and cancels the move by force. No log on the source's side shows whether the destination has become the
+ * VM's owner.
  */
 function forcedCancel(stage: Stage): Plot {
   const { cluster } = stage

@@ -1,4 +1,4 @@
-/** The question `backbone-cut`: a line that several sites share fails for a while. */
+/** The question `backbone-cut` of `godwit sim`: an uplink that several sites share fails for a while. */
 import { follow, hasLeader, isWell, showsAllGone, sitesHaveLeaders } from '../course.ts'
 import { backboneOf } from '../lines.ts'
 import type { MeasureKey } from '../measures.ts'
@@ -8,7 +8,10 @@ import { Traffic } from '../traffic.ts'
 import { vmsDown } from '../watch.ts'
 
 const CALM_MS = 1_000
-/** The duration of the cut. After `minMs` all connections over the line have ended, and a dial has failed for each. */
+/**
+ * The time for which the shared uplink is cut. After `minMs` all connections over it have ended, and a dial has failed
+ * for each.
+ */
 const CUT_MS = { minMs: 16_000, maxMs: 60_000 }
 const REPAIR_MS_MAX = 120_000
 const MEASURES = [

@@ -1,6 +1,6 @@
 /**
- * The question `balance`: placement under load. Only the planner runs. Each site plans for itself, so neither peers nor
- * links need to be simulated.
+ * The `godwit sim` question `balance`: placement under load. Only the placement planner runs. Each site plans for
+ * itself, so neither peers nor links need to be simulated.
  */
 import { losses, plan } from '../../../node/placement/planner/plan.ts'
 import { after, type Replay, replaying } from '../../../node/placement/planner/replay.ts'

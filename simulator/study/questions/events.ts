@@ -1,4 +1,7 @@
-/** The question `events`: plays the events of the network file in order, and skips the quiet time between them. */
+/**
+ * The question `events` of `godwit sim`: plays the events of the network file in order, and skips the quiet time
+ * between them.
+ */
 import type { Outcome } from '../../../protocols/outcome.ts'
 import type { SimHost } from '../../host.ts'
 import { timeOf } from '../../plan/describe-plan.ts'

@@ -1,4 +1,4 @@
-/** The question `failover`: a host loses power, and returns later. */
+/** The question `failover` of `godwit sim`: a host loses power, and returns later. */
 import { outage, OUTAGE_MEASURES } from '../outage.ts'
 import type { Question } from '../question.ts'
 import { whyNoTarget } from '../victims.ts'

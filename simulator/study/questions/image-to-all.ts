@@ -1,6 +1,7 @@
 /**
- * The question `image-to-all`: every site downloads one image at the same time. Only the download is simulated, by the
- * product's own rules for swarms: complete peers would take minutes for each seed, and give the same result.
+ * The `godwit sim` question `image-to-all`: every site downloads one image at the same time. Only the download is
+ * simulated, by the product's own rules for swarms: complete peers would take minutes for each seed, and give the same
+ * result.
  */
 import type { PlannedImage, MeshPlan } from '../../plan/mesh-plan.ts'
 import { fluidBound } from '../../swarm/fluid-bound.ts'
@@ -72,7 +73,8 @@ export const IMAGE_TO_ALL: Question = {
         receivers: receivers.map((each) => ({ ...each, lacksBytes: of })),
       })
     const restMs = Math.max(0, PACE * (boundMs(bytes) - boundMs(chunks * chunkBytes)))
-    // The extrapolated time is added in proportion, so a site that was ahead in the simulated part stays ahead.
+    // The extrapolated time for the rest of the download is added in proportion to each site's simulated time, so a
+    // site that was ahead in the simulated part stays ahead.
     const lastMs = Math.max(...doneMs)
     const times = doneMs
       .toSorted((a, b) => a - b)

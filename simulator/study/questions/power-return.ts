@@ -1,4 +1,4 @@
-/** The question `power-return`: all sites boot at once after a power failure. */
+/** The question `power-return` of `godwit sim`: all sites boot at once after a power failure. */
 import { follow, hasLeader, isWell, sitesHaveLeaders, vmsRun } from '../course.ts'
 import type { MeasureKey } from '../measures.ts'
 import type { Question } from '../question.ts'

@@ -1,4 +1,7 @@
-/** The question `rolling-restart`: `godwit peer restart` is run on every host at the same moment, as after an upgrade. */
+/**
+ * The `godwit sim` question `rolling-restart`: `godwit peer restart` is run on every host at the same moment, as after
+ * an upgrade.
+ */
 import { Restart } from '../../../node/cluster/peers/restart.ts'
 import { random } from '../../random.ts'
 import { hasLeader, longestWithout } from '../course.ts'

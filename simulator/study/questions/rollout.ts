@@ -1,6 +1,6 @@
 /**
- * The question `rollout`: a broken and a good revision of a fleet are rolled out while a tenth of the sites are cut
- * off.
+ * The question `rollout` of `godwit sim`: a broken and a good revision of a fleet are rolled out while a tenth of the
+ * sites are cut off.
  */
 import { listed } from '../../../node/base/text.ts'
 import type { MeasureKey } from '../measures.ts'

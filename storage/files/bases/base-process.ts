@@ -19,8 +19,8 @@ export type Order = BaseOrder & { readonly socket: string; readonly isAhead?: bo
 
 const CHECK_MS = 1_000
 /**
- * How long the process stays after the file is written and no guest is connected. It exceeds the time from a guest's
- * preparation to its first read.
+ * How long this NBD server process stays after the image's base file is written and no guest is connected. It exceeds
+ * the time from a guest's preparation to its first read.
  */
 const LINGER_MS = 60_000
 

@@ -103,8 +103,8 @@ export class BaseWriter {
     await this.#learn(places, records)
     for (let at = 0; at < places.count && this.#places.count === 0; at++) {
       if (at % ROOM_CHUNKS === 0) await this.#waitForRoom()
-      // Errors are ignored, because a merge may have moved the chunk. The locations of the whole image later lead to
-      // the chunk, or show the damage.
+      // Errors are ignored, because merging a disk's overlay may have moved the chunk. The chunk locations that arrive
+      // later for the whole image lead to the chunk, or show the damage.
       await this.#writeOnce(places.at(at)).catch(() => {})
     }
     // Syncing early leaves little for the final sync, which the file's readers wait for.
@@ -137,8 +137,8 @@ export class BaseWriter {
     await rename(this.#order.partial, this.#order.path)
     await syncFolder(dirname(this.#order.path))
     this.isWhole = true
-    // The segments are closed because they may have been deleted, and would keep their disk space for as long as guests
-    // stay connected.
+    // The chunk store's segment files are closed because they may have been deleted, and would keep their disk space
+    // for as long as guests stay connected.
     for (const segment of this.#segments.values()) await (await segment).close()
   }
 
@@ -217,7 +217,8 @@ export class BaseWriter {
       await writeAt(this.#file, content, index * this.#order.chunkBytes)
       this.#written[index >> 3] = (this.#written[index >> 3] ?? 0) | (1 << (index & 7))
     } catch (error) {
-      // A full disk is ignored, because guests can be served without the file, and there may be space later.
+      // A full disk is ignored, because guests' reads can be served without the image's raw file, and there may be
+      // space later.
       if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
     }
     return content

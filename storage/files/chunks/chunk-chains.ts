@@ -26,7 +26,10 @@ import type { Segments } from './segments.ts'
  * has one link for each recovery point in which its chunk has changed, a few hundred at most.
  */
 const LINKS_MAX = 8_192
-/** The most patches in the chain of a new chunk. Reading the chunk takes a look-up and a small read for each patch. */
+/**
+ * The most patches (differences from an earlier chunk) that may be stacked to store a new chunk. Reading the chunk
+ * takes a look-up and a small read for each patch.
+ */
 const PATCHES_MAX = 64
 /**
  * A compressed chunk below this size is stored whole, because a patch against an earlier chunk would save too little to
@@ -46,8 +49,8 @@ type Ports = {
 }
 
 /**
- * A chain that has been read. `frames` is as in storage/images/patch.ts, with each frame in its own buffer. It is
- * `undefined` if any frame is damaged on disk.
+ * A chunk's chain (a whole chunk and the patches on top of it), as read from disk. `frames` is as in
+ * storage/images/patch.ts, with each frame in its own buffer. It is `undefined` if any frame is damaged on disk.
  */
 type Chain = { readonly entries: readonly Entry[]; readonly frames: Uint8Array[] | undefined }
 
@@ -78,8 +81,8 @@ export class ChunkChains {
       })
     }
     if (isLastTry || broken.length === 0) return whole
-    // Broken chains are checked once more, because garbage collection may just have given a patch another base and
-    // removed the old base.
+    // Chunks with a broken chain of patches are checked once more, because garbage collection may just have given a
+    // patch another base chunk and removed the old base chunk.
     const again = await this.areWhole(
       broken.map((at) => ids[at] as ChunkId),
       true,
@@ -113,8 +116,8 @@ export class ChunkChains {
   }
 
   /**
-   * Returns the verified whole frame of a chunk, or `undefined` if some part of its chain has changed on disk.
-   *
+   * Returns the verified whole frame of a chunk, or `undefined` if some part of the chain of patches and base data from
+   * which it is rebuilt has changed on disk.
    * @param form With `none` the chunk is only verified, and the returned frame is empty.
    */
   async read(
@@ -137,7 +140,8 @@ export class ChunkChains {
 
   /**
    * Prepares the chunk `like` as the base for a new chunk's patch, or returns `undefined` if it is unsuitable.
-   * `bytesMax` in the result keeps all patches of the chain together smaller than the whole chunk.
+   * `bytesMax` in the result keeps the new patch and all patches that it builds on together smaller than the whole
+   * chunk.
    */
   async baseOf(like: ChunkId): Promise<NewBase | undefined> {
     if (!(await this.areWhole([like]))[0]) return undefined
@@ -165,8 +169,8 @@ export class ChunkChains {
   }
 
   /**
-   * Joins the patches between a chunk and a `base` further down its chain into one patch, without rebuilding either
-   * chunk.
+   * Joins the patches (stored differences between chunks) that lead from an earlier chunk `base` to the chunk `id` into
+   * one patch, without rebuilding either chunk.
    */
   async patchSince(id: ChunkId, base: ChunkId): Promise<StoredPatch | undefined> {
     const entries = (await this.entriesOf(id)) ?? []

@@ -210,8 +210,8 @@ export class ChunkDamage implements Salvage {
   }
 
   /**
-   * Returns whether a patch's chain is broken by damage. A chain that ends in a file of an unavailable pool does not
-   * count as damaged.
+   * Returns whether damage has broken the chain of base chunks on which a patch builds. A chain that ends in a file of
+   * an unavailable storage pool does not count as damaged.
    */
   async #restsOnDamage(place: ChunkLocation): Promise<boolean> {
     const base = baseOf(place)

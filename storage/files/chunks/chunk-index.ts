@@ -52,8 +52,8 @@ export type ChunkIndex = {
   /** Returns whether the segments may contain records of this kind. */
   mayHave(records: keyof typeof VERSIONS): boolean
   /**
-   * Raises the folder's format version, so that releases that cannot read this kind of record refuse the folder. They
-   * would treat such records as damage, and forget them.
+   * Raises the format version of the chunk store's folder, so that releases that cannot read this kind of record refuse
+   * the folder. They would treat such records as damage, and forget them.
    */
   allow(records: keyof typeof VERSIONS): Promise<void>
   close(): Promise<void>

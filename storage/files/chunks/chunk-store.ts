@@ -245,8 +245,8 @@ class SegmentedChunkStore implements FileChunkStore {
     this.#answer(done, async () => {
       const checkpoints = this.#checkpoints
       const held = await this.chains.areWhole(ids)
-      // Missing chunks are cached only if no checkpoint ran meanwhile. Only then are all chunks written since the
-      // look-up still in `#unindexed`.
+      // The absence of chunks is cached only if no checkpoint of the chunk index ran meanwhile. Only then are all
+      // chunks written since the look-up still in `#unindexed`.
       if (checkpoints === this.#checkpoints) this.#rememberAbsent(ids.filter((_, at) => held[at] !== true))
       return ok(held)
     })
@@ -388,7 +388,8 @@ class SegmentedChunkStore implements FileChunkStore {
         wrapped = next === undefined
         if (next === undefined) continue
         const frame = await this.#frameOf(past, 'none')
-        // A patch with a broken chain is reported but kept, because it is usable again once its base is repaired.
+        // A patch (a chunk stored as its differences from a base chunk) whose chain of bases is broken is reported but
+        // kept, because it is usable again once its base is repaired.
         const isBroken =
           frame === 'missing' &&
           baseOf(next[1]) !== undefined &&
@@ -440,8 +441,8 @@ class SegmentedChunkStore implements FileChunkStore {
 
   async #writeNew({ id, frame, chunkBytes, like, link }: Packed, isTrusted: boolean): Promise<Outcome<void>> {
     const isPatch = this.#index.mayHave('linked') && (like ?? link) !== undefined
-    // The cache of missing chunks is not trusted for a patch, because a chunk with a broken chain counts as missing but
-    // still has a record.
+    // The cache of missing chunks is not trusted for a chunk that is stored as a patch on another, because a chunk with
+    // a broken chain of patches counts as missing but still has a record.
     const place = this.#absent.delete(id) && !isPatch ? undefined : await this.#placeOf(id)
     if (place !== undefined && (place.link === undefined || (await this.chains.areWhole([id]))[0]))
       return ok(undefined)
@@ -449,7 +450,8 @@ class SegmentedChunkStore implements FileChunkStore {
       return failed({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
     const record = { frame, chunkBytes, ...(link && { link }) }
     const isPatched = like !== undefined && place === undefined && this.mayLink()
-    // The chunk is stored whole if patching fails, because the base may be on a failing disk.
+    // The chunk is stored whole if encoding it as a patch on a similar chunk fails, because that base chunk may be on a
+    // failing disk.
     await this.#append(
       id,
       isPatched ? await this.chains.recordOfNew(record, like).catch(() => record) : record,
@@ -501,8 +503,8 @@ class SegmentedChunkStore implements FileChunkStore {
         place = now
         continue
       }
-      // The damage may be in a base further down the chain. The patch is then kept, because it is usable again once
-      // that base is repaired.
+      // If the chunk is stored as a patch, the damage may be in a base chunk further down its chain of patches. The
+      // patch is then kept, because it is usable again once that base is repaired.
       const base = baseOf(place)
       const isBaseBad = base !== undefined && !((await this.#frameOf(base)) instanceof Uint8Array)
       if (fileOf(place) !== undefined) this.damagedInPlace++
@@ -544,8 +546,8 @@ class SegmentedChunkStore implements FileChunkStore {
   }
 
   /**
-   * Returns the location, or `undefined` if its segment is empty because its pool was given up (segment-homes.ts). A
-   * reference into a disk's file survives that, because the index holds the whole reference.
+   * Returns a chunk's location, or `undefined` if its segment file is empty because its storage pool was given up
+   * (segment-homes.ts). A reference into a disk's file survives that, because the index holds the whole reference.
    */
   #unlessLost(place: ChunkLocation | undefined): ChunkLocation | undefined {
     const isLost =
@@ -576,8 +578,8 @@ class SegmentedChunkStore implements FileChunkStore {
   #checkpoint(isWanted: () => boolean = () => true): Promise<void> {
     return this.#enqueue(async () => {
       if (!isWanted()) return
-      // The entries are copied before the sync, because a chunk may meanwhile get a newer record that this sync does
-      // not cover.
+      // The locations of unindexed chunks are copied before the sync, because a chunk may meanwhile get a newer record
+      // that this sync does not cover.
       const before = [...this.#unindexed]
       const end = await this.#segments.sync()
       this.#checkpoints++

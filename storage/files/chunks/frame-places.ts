@@ -34,7 +34,10 @@ const LOOKUP_IDS = 1_024
 export type FramePlace = Omit<ChunkLocation, 'chunkBytes' | 'link'> & {
   readonly index: number
   readonly id: ChunkId
-  /** For a patch, the frames to which it is applied, starting with the deepest base. */
+  /**
+   * For a chunk that is stored as a patch, the frames of the earlier chunks to which it is applied, starting with the
+   * chunk that is stored whole.
+   */
   readonly chain: readonly FramePlace[]
 }
 
@@ -102,15 +105,18 @@ function record(index: number, id: ChunkId, place: ChunkLocation): Buffer {
 }
 
 /**
- * Collects the location records as they arrive. They take 192 MiB for a terabyte of data, and a few MiB for an image of
- * usual size.
+ * Collects the records that locate an image's chunks in the chunk store, as they arrive. They take 192 MiB for a
+ * terabyte of data, and a few MiB for an image of usual size.
  */
 export class FramePlaces {
   readonly #records: Buffer
   #bytes = 0
-  /** The records of each patch's chain, keyed by the number of the patch's own record. */
+  /**
+   * For each chunk that is stored as a patch (its differences from a base chunk), the location records of its chain of
+   * bases, keyed by the number of the patch's own record.
+   */
   readonly #chains = new Map<number, Buffer>()
-  /** The bytes received so far for a chunk whose own record is still incomplete. */
+  /** The bytes of location records that were received so far for a chunk whose own location record is still incomplete. */
   #rest: Buffer = Buffer.alloc(0)
 
   /** @param count The number of chunks that are not all zeros. */

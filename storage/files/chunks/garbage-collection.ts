@@ -99,8 +99,8 @@ const UNUSED_BASE_SHARE = 0.25
  * @throws GodwitError CANCELLED when it is cancelled or the store is closed, DISK_FULL, IO
  */
 export async function collect(given: CollectionPorts, collection: Collection): Promise<Outcome<Collected>> {
-  // This flag stops work that was abandoned because its pool hung. That work must not continue with an outdated set of
-  // marked chunks when the pool returns.
+  // This flag stops a garbage collection that was abandoned because its storage pool hung. That collection must not
+  // continue with an outdated set of marked chunks when the pool returns.
   let isOver = false
   const store: CollectionPorts = {
     ...given,
@@ -124,8 +124,8 @@ export async function collect(given: CollectionPorts, collection: Collection): P
     if (!isDry) await store.damage.forgetUnused(marked.value)
     await keepBases(store, marked.value, isDry ? undefined : (...chain) => sweep.rebase(...chain))
     if (isDry) return ok(await sweep.garbage(orphans))
-    // The collection must stop if the new record of a rebased patch was lost, because that patch then needs its old
-    // bases again.
+    // Garbage collection must stop if the new record of a patch that was moved onto another base chunk was lost,
+    // because that patch then needs its old base chunks again.
     if (store.index.mayHave('linked')) await store.sync(hold)
     for (const orphan of orphans)
       await store.files
@@ -232,7 +232,10 @@ class Sweep {
     return { chunks, bytes: Object.values(pools).reduce((sum, each) => sum + each.unusedBytes, 0), pools }
   }
 
-  /** Rewrites a patch against `base`. If the disk is full, the patch keeps its current chain. */
+  /**
+   * Rewrites a patch (a chunk stored as its differences from another chunk) against `base`. If the disk is full, the
+   * patch keeps its current chain of bases.
+   */
   async rebase(patch: Entry, base: ChunkId, isBaseUsed: boolean): Promise<void> {
     const record = await this.#store.chains.recordOn(patch, base, isBaseUsed ? 1 : UNUSED_BASE_SHARE)
     if (record === undefined) return
@@ -317,7 +320,8 @@ class Sweep {
     const unusedPatches: Entry[] = []
     for await (const entry of entriesIn(this.#store)) {
       const [id, { segment, frameBytes }] = entry
-      // Unused patches are removed before their bases, so that a broken chain always means damage.
+      // Unused patches are removed before the base chunks that they apply to, so that a patch without its base always
+      // means damage.
       if (baseOf(entry[1]) !== undefined && !this.#isUsed(id) && unusedPatches.push(entry) === FORGET_MAX)
         await this.#clear(unusedPatches.splice(0), async () => {})
       const count = kept.get(segment) ?? { keptBytes: 0, chunks: 0 }

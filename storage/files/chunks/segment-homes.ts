@@ -36,7 +36,7 @@ export class SegmentHomes {
   readonly mount: Mount
   /** The numbers of the segments that were found when the store was opened, in ascending order. */
   readonly numbers: number[]
-  /** The folder of each segment that is in a pool. */
+  /** The folder of each segment file of the chunk store that is in a storage pool. */
   readonly #homes: Map<number, string>
   readonly #givenUp: ReadonlySet<string>
 
@@ -94,8 +94,8 @@ export class SegmentHomes {
       await syncFolder(this.folder)
       this.#homes.delete(segment)
     }
-    // A segment without a link is left from a crash between the operations on the file and on its link, so it is
-    // deleted.
+    // A segment file in a storage pool without its symbolic link is left from a crash between the operations on the
+    // file and on its link, so it is deleted.
     for (const name of this.home === this.folder ? [] : await readdir(this.home))
       if (NAME.test(name) && !this.#isKnown(Number.parseInt(name))) await rm(join(this.home, name))
   }

@@ -56,7 +56,7 @@ export type Segments = {
   hasRoom(): Promise<boolean>
   /** Starts a new segment and resolves with its number; earlier ones do not change any more. */
   seal(): Promise<number>
-  /** Unlinks a sealed segment. Later reads from it find nothing. */
+  /** Unlinks a segment file that `seal` has closed to writes. Later reads from it find nothing. */
   remove(segment: number): Promise<void>
   close(): Promise<void>
 }
@@ -102,7 +102,8 @@ export type SegmentsOptions = {
 type Datasync = (file: FileHandle) => Promise<void>
 
 /**
- * Opens the segments. If a pool is unavailable, opening is deferred until `ready` is called with the pool present.
+ * Opens the chunk store's segment files. If a storage pool is unavailable, opening is deferred until `ready` is called
+ * with the pool present.
  * @throws GodwitError as `openSegments`.
  */
 export async function segmentsIn(
@@ -181,7 +182,8 @@ async function openSegments(homes: SegmentHomes, opening: SegmentsOptions): Prom
       await file.close()
     }
   }
-  // All frames of a segment have the same key, so a new segment starts if the key, or the pool, has changed.
+  // All frames of a segment file have the same encryption key, so a new segment starts if the key, or the storage pool,
+  // has changed.
   const hasOtherKey = keyed.get(end.segment) !== (frameKeys.writing?.id ?? 0)
   if (end.offset > 0 && (hasOtherKey || homes.isMisplaced(end.segment)))
     end = { segment: end.segment + 1, offset: 0 }
@@ -269,8 +271,8 @@ class SegmentFiles implements Segments {
     const { buffer, byteLength } = lend(HEADER_BYTES + frameBytes)
     const record = Buffer.from(buffer, 0, byteLength)
     const exists = await this.#files.read(segment, record, offset)
-    // A segment that is missing in its pool is an I/O error and not damage, because it takes some seconds until a pool
-    // counts as unavailable.
+    // A segment file that is missing in its storage pool is an I/O error and not damage, because it takes some seconds
+    // until a pool counts as unavailable.
     if (!exists && this.#homes.isInPool(segment))
       throw new GodwitError({
         code: 'IO',
@@ -285,7 +287,7 @@ class SegmentFiles implements Segments {
 
   async sync(): Promise<Position> {
     const end = this.#end
-    // Earlier segments were synced when the next one was started.
+    // Only the last segment file is synced, because each earlier segment was synced when the next one was started.
     await this.#syncLast()
     return end
   }
@@ -436,7 +438,7 @@ class SegmentFiles implements Segments {
     return file
   }
 
-  /** Resolves when the last segment is synced up to its end at the time of the call. */
+  /** Resolves when the chunk store's last segment file is synced up to its end at the time of the call. */
   async #syncLast(): Promise<void> {
     const file = this.#writer
     const losses = this.#losses

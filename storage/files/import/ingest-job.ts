@@ -147,7 +147,10 @@ const baseIn = async (store: ChunkStore, like: ChunkId | undefined): Promise<New
     ? undefined
     : toPromise((done) => store.baseOf?.(like, done))
 
-/** Adds the hashes of a job to the manifest. Returns the new chunks, and adds them to `inProgress`. */
+/**
+ * Adds the hashes of a job (a few neighbouring chunks of an import) to the image's manifest. Returns the new chunks,
+ * and adds them to `inProgress`.
+ */
 async function newChunksOf(
   { disk, job }: Pick<JobOf, 'disk' | 'job'>,
   hashes: Uint8Array,

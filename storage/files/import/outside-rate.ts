@@ -11,7 +11,10 @@ import type { Handlers, ThreadCalls } from '../workers/thread-calls.ts'
 
 type Transfer = { readonly direction: 'up' | 'down'; readonly bytes: number }
 
-/** How long a thread may transfer without asking while there is no rate limit. The limits themselves are read every 2 s. */
+/**
+ * How long a thread may transfer data without asking the peer for permission while there is no rate limit. The limits
+ * themselves are read every 2 s.
+ */
 const UNLIMITED_MS = 1_000
 /** Transfers below this size, such as requests and message headers, are sent at once and counted with the next block. */
 const SMALL_BYTES = 1_400

@@ -58,8 +58,8 @@ async function ofZstd(packed: PackedFile): Promise<number> {
   let trailer: number | undefined
   while (position < end) {
     const window = await readAt(packed, position, READ_BYTES)
-    // The loop stops 8 bytes early, so that the longest header fits in the window. The bytes that this skips at the end
-    // of the file are too few to matter.
+    // The loop stops 8 bytes early, so that the longest zstd header fits in the bytes that were read. The bytes that
+    // this skips at the end of the file are too few to matter.
     const last = window.length - 8
     if (last <= 0) break
     let at = 0

@@ -36,7 +36,7 @@ export type HeldFile = {
   readonly number: number
   readonly folder: string
   readonly path: string
-  /** For an overlay, the number of its base. */
+  /** For an overlay, the number that the chunk store has given to its backing file. */
   readonly under: number | undefined
 }
 
@@ -143,8 +143,8 @@ export class HeldFiles {
         })
       return this.#add(folder, name, number, under?.number)
     } catch (error) {
-      // The link is removed so that a retry cannot give the file a second number. A merge would save the chunks under
-      // only one of the numbers.
+      // The hard link is removed so that a retry cannot give the file a second number in the chunk store. A merge of
+      // the disk's overlay would save the chunks under only one of the numbers.
       await rm(join(folder, name), { force: true })
       throw error
     }
@@ -181,7 +181,10 @@ export class HeldFiles {
     })
   }
 
-  /** Returns the unpinned files to which only the store has a link. Overlays come first, because they need their bases. */
+  /**
+   * Returns the unpinned disk files to which only the chunk store has a hard link. Overlays come first, because they
+   * need their base files.
+   */
   async orphans(): Promise<Orphan[]> {
     const orphans: Orphan[] = []
     for (const file of this.#present()) {

@@ -62,8 +62,8 @@ export type Holding = {
   /** The rules for which chunks the pool's files may hold, or `undefined` on a host without pools. */
   readonly claims: Claims | undefined
   /**
-   * Returns whether chunks that already refer to the given file keep that reference. It is absent if the base is still
-   * empty, so that all chunks are written into it.
+   * Returns whether chunks that are already stored as references into the given file keep that reference. It is absent
+   * if the disk's backing file is still empty, so that all chunks are written into it.
    */
   readonly isKept?: (file: number) => boolean
 }
@@ -72,7 +72,10 @@ export type Merge = {
   readonly base: HeldFile
   /** The store's hard link to the file of `overlay`. */
   readonly held: HeldFile
-  /** Whether new chunks become references into the base. If false, no stored frame is replaced by a reference. */
+  /**
+   * Whether new chunks are stored as references into the disk's base (backing) file. If false, none of the store's own
+   * copies of chunks (frames) is replaced by a reference.
+   */
   readonly isInPlace: boolean
   /** Whether disk space is short, so that the merge must not store more of an old chunk than it frees in the overlay. */
   readonly isTight: boolean
@@ -97,7 +100,10 @@ type Merging = Merge & {
   readonly sync: () => Promise<void>
 }
 
-/** The changes that one job makes to the base. The chunks in `located` refer to the base afterwards. */
+/**
+ * The changes that one job of an overlay's merge makes to the disk's base file. The chunks in `located` refer to the
+ * base file afterwards.
+ */
 type Change = {
   readonly located: readonly Located[]
   readonly writes: readonly Writes[]
@@ -130,9 +136,9 @@ export class InPlace {
   }
 
   /**
-   * Turns chunks of an image into references into the base that was written from that image, unless they refer to the
-   * base of another disk. Each chunk is read back first, and rewritten if it has changed on disk.
-   *
+   * Turns chunks of an image into references into the base (a disk's backing file) that was written from that image,
+   * unless they refer to the base of another disk. Each chunk is read back first, and rewritten if it has changed on
+   * disk.
    * @returns How many chunks became references, and how many are damaged in the file and could not be repaired from the
    * store.
    */
@@ -221,8 +227,8 @@ export class InPlace {
   }
 
   /**
-   * Extends the base to the size of the disk. A short last chunk gets another record first. It becomes part of a longer
-   * chunk with another id, so a merge would not find it later.
+   * Extends the base (backing) file to the size of the disk. If the file's last chunk is short, it first gets another
+   * record in the chunk store. It becomes part of a longer chunk with another id, so a merge would not find it later.
    */
   async #grow({ base, disk, file, marked, sync }: Merging): Promise<void> {
     const { size } = await file.stat()
@@ -286,7 +292,10 @@ export class InPlace {
     return isFull
   }
 
-  /** Compares the chunks of one job, and changes their records so that the base may be overwritten after the next sync. */
+  /**
+   * Compares some chunks of an overlay that is being merged with its backing file, and changes their records in the
+   * chunk store so that the backing file may be overwritten after the next sync.
+   */
   async #prepare(merge: Merging, chunks: readonly ChunkAt[]): Promise<Change> {
     const { compared, mends } = await this.#compare(merge, chunks)
     // The chunks are handled concurrently, because the store batches look-ups and writes that arrive together.
@@ -309,8 +318,8 @@ export class InPlace {
     { base, file, held, isTight, overlay, workers }: Merging,
     chunks: readonly ChunkAt[],
   ): Promise<{ compared: Compared; mends: Writes[] }> {
-    // Unless space is short, a patch may cover only half a chunk. A larger patch saves little, and makes its chunk
-    // depend on another chunk.
+    // Unless space is short, a patch (a chunk's differences from another chunk) may cover only half the chunk. A larger
+    // patch saves little, and makes its chunk depend on another chunk.
     const terms = { chunks, patchShareMax: isTight ? 1 : 0.5 }
     const located = await locateChunks(file, overlay, chunks)
     try {

@@ -102,8 +102,9 @@ export function fingerprintsOfOverlaid(
 }
 
 /**
- * Compares chunks with and without the overlay, and returns the writes that merge them. Both contents are hashed here,
- * so that no record of the store depends on data that a guest's QEMU may have changed since the overlay was sealed.
+ * Compares a base file's chunks with and without its overlay, and returns the writes that merge them. Both contents are
+ * hashed here, so that no record of the chunk store depends on data that a guest's QEMU may have changed since the
+ * overlay was sealed (frozen and hashed).
  */
 export function compareChunks({ chunks, from, patchShareMax }: Comparison): Compared {
   const bytes = chunks.reduce((sum, { length }) => sum + length, 0)

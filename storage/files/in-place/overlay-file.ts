@@ -94,7 +94,7 @@ export class OverlayFile implements AsyncDisposable {
     this.#entryBytes = sizes.entryBytes
   }
 
-  /** The descriptor of the file, for a worker thread that reads pieces. */
+  /** The descriptor of the overlay file, for a worker thread that reads its extents. */
   get fd(): number {
     return this.#file.fd
   }
@@ -146,8 +146,8 @@ export class OverlayFile implements AsyncDisposable {
     for await (const clusters of this.#clusters(start, Math.min(start + length, this.bytes))) {
       const first = clusters[0]
       const last = clusters.at(-1)
-      // A table with a bad sector is skipped, because a write to a part of such a sector fails. Its clusters are freed
-      // when the whole file is deleted.
+      // A qcow2 L2 table with a bad sector is skipped, because a write to a part of such a sector fails. Its clusters
+      // are freed when the whole file is deleted.
       if (first === undefined || last === undefined || clusters.some(({ isUnreadable }) => isUnreadable))
         continue
       const empty = Buffer.alloc(last.entry - first.entry + this.#entryBytes)

@@ -48,7 +48,7 @@ export async function openBlockLists(folder: string): Promise<Outcome<BlockLists
 class FileBlockLists implements BlockLists {
   readonly #folder: string
   readonly #images: Set<ImageId>
-  /** The checksum verification of each list, which runs only once in a process. */
+  /** The checksum verification of each image's list of block fingerprints, which runs only once in a process. */
   readonly #verifications = new Map<ImageId, Promise<void>>()
 
   constructor(folder: string, images: Set<ImageId>) {
@@ -91,7 +91,7 @@ class FileBlockLists implements BlockLists {
       }
     }
     const opened = (): number => (file ??= openSync(path, 'wx+'))
-    /** The numbers of the list's parts that have been written. All other parts are zeros. */
+    /** The numbers of the written parts of the image's list of block fingerprints. All other parts are zeros. */
     const written = new Set<number>()
     const close = (): void => {
       if (file !== undefined) closeSync(file)
@@ -233,8 +233,8 @@ async function seal(
 const ZEROS = Buffer.alloc(PART_BLOCKS * FINGERPRINT_BYTES)
 
 /**
- * Adds a piece to a running CRC-32. Pieces of zeros take a shortcut, because they make up most of the list of a large
- * disk.
+ * Adds a piece of an image's list of block fingerprints to a running CRC-32. Pieces of zeros take a shortcut, because
+ * they make up most of the list of a large disk.
  */
 const sumWith = (piece: Uint8Array, sum: number): number =>
   piece.length === ZEROS.length && isZeros(piece) ? sumWithZeros(sum) : crc32(piece, sum)
@@ -255,8 +255,8 @@ function sumWithZeros(sum: number): number {
 let parts: readonly number[] | undefined
 
 /**
- * Calls `use` with each part of the list's fingerprints, and with zeros for a part that was not written. `use` must not
- * keep the buffer, which is reused.
+ * Calls `use` with each part of an image's list of block fingerprints, and with zeros for a part that was not written.
+ * `use` must not keep the buffer, which is reused.
  */
 async function eachPart(
   file: FileHandle,

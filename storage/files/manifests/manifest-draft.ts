@@ -124,7 +124,7 @@ export class DraftFile {
     this.#write(encodeHead({ size: this.size, image, tops, runs: { runs: 0, content: 0 } }), 0)
   }
 
-  /** Reads the hashes of a group, as far as they have arrived, into `groupBuffer`. */
+  /** Reads one group of the manifest's chunk hashes, as far as they have arrived, into `groupBuffer`. */
   readGroup(readGroup: number, groupBuffer: Buffer): Promise<Buffer> {
     const bytes = groupChunks(this.size, readGroup) * HASH_BYTES
     return readAt(
@@ -149,7 +149,7 @@ export class DraftFile {
   }
 }
 
-/** Opens a new or an unfinished file. */
+/** Opens a new or an unfinished manifest file. */
 export async function openDraft(path: string, size: DiskSize, isNew: boolean): Promise<DraftFile> {
   const file = await open(path, isNew ? 'wx+' : 'r+')
   try {

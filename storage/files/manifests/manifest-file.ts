@@ -149,7 +149,10 @@ export class FileHashes implements Hashes {
   readonly #size: DiskSize
   readonly #cache: PageCache
   readonly #damaged: () => void
-  /** The cache key of the manifest's first part. The keys of the groups' leaves follow the keys of all parts. */
+  /**
+   * The cache key of the first part of the manifest's chunk hashes. The keys of the Merkle leaves, one for each group
+   * of parts, follow the keys of all parts.
+   */
   readonly #key: number
 
   /** `damaged` is called when a page has changed, or cannot be read. */

@@ -285,7 +285,8 @@ class FileManifestStore implements ManifestStore {
       if (isNew) draft.writeTree(tree)
       const room = draft.groupBuffer()
       for (let group = 0; group < groupCount(tree); group++)
-        // A new file is all zeros, so only its non-zero groups are missing. In a resumed file each group is verified.
+        // A new manifest file is all zeros, so only its non-zero groups of hashes are missing. In a resumed file each
+        // group is verified.
         if (
           isNew ? !isZeroGroup(tree.tops, group) : !isGroup(tree, group, await draft.readGroup(group, room))
         )
@@ -325,7 +326,7 @@ class FileManifestStore implements ManifestStore {
         return this.#add(head)
       })
     } catch (error) {
-      // The groups of hashes that have arrived are kept for another attempt, once the disk has space.
+      // The manifest's groups of chunk hashes that have arrived are kept for another attempt, once the disk has space.
       const keeps =
         draft.path.endsWith(DRAFT) && failureOf(error).code !== 'IMAGE_INVALID' && !draft.isDoubtful
       await (keeps ? draft.close() : draft.remove()).catch(() => {})
@@ -431,7 +432,7 @@ class FileManifestStore implements ManifestStore {
     return manifest
   }
 
-  /** Reads a file of version 1. */
+  /** Reads a manifest file of format version 1. */
   async #readVersion1(image: ImageId, file: FileHandle): Promise<Manifest> {
     try {
       const size = decodeHead(await readAt(file, HEAD_BYTES, 0))
@@ -479,11 +480,14 @@ function checked({ bytes, chunkBytes }: DiskSize): DiskSize {
   return { bytes, chunkBytes }
 }
 
-/** Copies the hashes of `base` into the draft, up to the end of the new disk. Drops the draft if copying fails. */
+/**
+ * Copies the chunk hashes of `base` into the draft of a new manifest, up to the end of the new disk. Drops the draft if
+ * copying fails.
+ */
 async function copyHashes(base: Manifest, size: DiskSize, draft: ManifestDraft): Promise<ManifestDraft> {
   try {
     for (let group = 0; group < Math.min(groupCount(base), groupCount(size)); group++) {
-      // Groups of zeros are skipped, because the draft starts as zeros.
+      // Groups of hashes that stand only for zeros are skipped, because the new manifest starts as all zeros.
       if (isZeroGroup(base.hashes.tops, group)) continue
       draft.set(group * GROUP_CHUNKS, groupOf(base, group).subarray(0, groupChunks(size, group) * HASH_BYTES))
       await setImmediate()

@@ -7,13 +7,13 @@ import { closeSync, openSync } from 'node:fs'
 import { PART_BYTES } from '../../images/merkle.ts'
 
 /**
- * The most cached pages (8 MiB). That holds the parts in use by a few dozen transfers, or a sixteenth of a terabyte's
- * hashes.
+ * The most cached manifest pages (8 MiB). That holds the manifest parts in use by a few dozen transfers, or a sixteenth
+ * of a terabyte's hashes.
  */
 const PAGES_MAX = 1_024
 /**
- * Pages that are unused for this long are freed. Each recovery point reads a few pages once, which would otherwise fill
- * the cache of a peer that needs none of them.
+ * Cached manifest pages that are unused for this long are freed. Each recovery point reads a few pages once, which
+ * would otherwise fill the cache of a peer that needs none of them.
  */
 const UNUSED_MS = 60_000
 /** The most manifest files that are kept open, out of the 1,024 files that a process may open by default. */
@@ -82,7 +82,7 @@ export class PageCache {
     closeSync(fd)
   }
 
-  /** Frees the pages that were not used since the last sweep. */
+  /** Frees the cached manifest pages that were not used since the last sweep. */
   #sweep(): void {
     this.#sweptMs = this.#nowMs()
     for (const { key, used } of this.#slots) if (!used) this.#byKey.delete(key)

@@ -32,7 +32,10 @@ export class PartFile {
   #fd: number | undefined
   #isNameSynced = false
   #syncs: Promise<unknown> = Promise.resolve()
-  /** The reference count of each slot. The file ends with the last slot of this array. */
+  /**
+   * The reference count of each 8 KiB slot in the file of shared manifest pages. The file ends with the last slot of
+   * this array.
+   */
   readonly #counts: number[]
   /** The slot at which the search for a free slot starts. No earlier slot is free. */
   #firstFree = 1
@@ -51,7 +54,7 @@ export class PartFile {
     return (this.#counts[slot] ?? 0) > 0
   }
 
-  /** Returns the first free slot, and sets its reference count to 1. */
+  /** Returns the first free slot in the file of shared manifest pages, and sets its reference count to 1. */
   allocate(): number {
     const free = this.#counts.indexOf(0, this.#firstFree)
     const slot = free === -1 ? this.#counts.length : free
@@ -64,14 +67,17 @@ export class PartFile {
     if (slot !== 0) this.#add(slot, 1)
   }
 
-  /** Adds a reference to every existing slot, so that none of them is freed while this process runs. */
+  /**
+   * Adds a reference to every existing slot in the file of shared manifest pages, so that none of them is freed while
+   * this process runs.
+   */
   retainAll(): void {
     for (const slot of this.#counts.keys()) this.retain(slot)
   }
 
   /**
-   * Drops a reference to a slot, and returns true if it was the last. The slot's content stays until the next
-   * `allocate` or `trim`.
+   * Drops a reference to one of the file's slots for manifest pages, and returns true if it was the last reference. The
+   * slot's content stays until the next `allocate` or `trim`.
    */
   release(slot: number): boolean {
     if (slot === 0 || this.#add(slot, -1) > 0) return false
@@ -99,7 +105,10 @@ export class PartFile {
     }
   }
 
-  /** Reads from a slot. Bytes beyond the end of the file read as zeros, and the caller verifies the page. */
+  /**
+   * Reads a manifest page from its slot in the file. Bytes beyond the end of the file read as zeros, and the caller
+   * verifies the page.
+   */
   read(slot: number, into: Buffer, offset = 0): Buffer {
     if (slot === 0) return into.fill(0)
     let at = 0
@@ -117,8 +126,8 @@ export class PartFile {
   }
 
   /**
-   * Syncs the file. The caller must hold a slot. Syncs run one at a time, so that a failure is counted before the next
-   * sync succeeds.
+   * Syncs the file of shared manifest pages. The caller must hold one of the file's page slots. Syncs run one at a
+   * time, so that a failure is counted before the next sync succeeds.
    */
   sync(): Promise<void> {
     const synced = this.#syncs.then(async () => {

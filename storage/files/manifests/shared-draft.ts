@@ -40,14 +40,14 @@ export class SharedDraft {
   readonly #failedSyncs: number
   /** For each changed part of the manifest, its slot in the file of shared pages. */
   readonly #changed = new Map<number, number>()
-  /** The slots and the tables to which this draft holds references. */
+  /** The slots and the tables in the file of shared manifest pages to which this incomplete manifest holds references. */
   readonly #slots: number[] = []
   readonly #tables: number[]
   #isReleased = false
 
   /**
-   * Starts a draft from `base`, a manifest of the same size whose pages are in `file`. Without a base, all chunks are
-   * zeros.
+   * Starts a new manifest from `base`, a manifest of the same size whose pages are in `file`. Without `base`, all
+   * chunks are zeros.
    */
   constructor(file: PartFile, size: DiskSize, base: Base = zerosOf(size)) {
     retainTables(file, base.tables)
@@ -60,7 +60,8 @@ export class SharedDraft {
 
   /** Writes hashes of chunks from `index` on. Throws GodwitError DISK_FULL, IO, or DATA_CORRUPT for a damaged base. */
   set(index: number, hashes: Uint8Array): void {
-    // A released draft must not write, because its slots may already belong to another manifest.
+    // A manifest draft must not write after `release`, because its slots in the file may already belong to another
+    // manifest.
     if (this.#isReleased) throw new GodwitError({ code: 'CANCELLED', what: 'the manifest' })
     for (let at = 0; at < hashes.length;) {
       const position = index * HASH_BYTES + at
@@ -119,7 +120,7 @@ export class SharedDraft {
     return { size: this.#size, image: named, runs, tops, tables }
   }
 
-  /** Frees the slots that no manifest has retained. */
+  /** Frees those of this draft's slots in the file of shared pages that no manifest has retained. */
   release(): void {
     if (this.#isReleased) return
     this.#isReleased = true
@@ -143,8 +144,9 @@ export class SharedDraft {
   }
 
   /**
-   * Returns the change in the number of runs at the part boundary before chunk `index`: 1 if the draft adds a
-   * transition from data to zeros there, -1 if it removes one, and otherwise 0.
+   * Returns the change in a manifest's number of runs (zero chunks followed by chunks with data) at the boundary
+   * between two of its parts, before chunk `index`: 1 if the draft manifest adds a transition from data to zeros there,
+   * -1 if it removes one, and otherwise 0.
    */
   #endsGainedAt(index: number): number {
     if (index === 0 || index >= chunkCount(this.#size)) return 0

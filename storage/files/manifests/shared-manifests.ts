@@ -68,7 +68,8 @@ export const sharedPages = (
 })
 
 /**
- * Returns the slots in a group's table: first the slot of its leaves, then the slots of its parts.
+ * Returns the file slots in the table of one group of a manifest's chunk hashes: first the slot of its Merkle leaves,
+ * then the slots of its parts.
  * @throws GodwitError DATA_CORRUPT or IO
  */
 export function readTable(file: PartFile, table: number): number[] {
@@ -81,7 +82,7 @@ export function readTable(file: PartFile, table: number): number[] {
 export const encodeTable = (slots: readonly number[]): Buffer => sealed(encodeSlots(slots))
 
 /**
- * Adds a reference to each table, or to none if it throws.
+ * Adds a reference to each of a manifest's tables in the file of shared pages, or to none if it throws.
  * @throws GodwitError DATA_CORRUPT or IO
  */
 export function retainTables(file: PartFile, tables: readonly number[]): void {
@@ -96,7 +97,8 @@ export function releaseTables(file: PartFile, tables: readonly number[]): void {
     try {
       if (file.release(table)) for (const slot of readTable(file, table)) file.release(slot)
     } catch {
-      // The slots of an unreadable table stay in use until the next start.
+      // If a manifest's table is unreadable, its slots in the file of shared pages stay in use until the peer's next
+      // start.
     }
   }
   file.trim()

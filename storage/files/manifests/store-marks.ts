@@ -11,8 +11,8 @@ import { exists, writeWhole } from '../system/durable.ts'
 const MARK = 'paired'
 
 /**
- * Writes a marker into both folders. If only the chunks' folder has a marker, the manifests are missing, and the result
- * is the reason why no chunk may be garbage-collected.
+ * Writes a marker file into the folder of chunks and the folder of manifests. If only the chunks' folder has a marker,
+ * the manifests are missing, and the result is the reason why no chunk may be garbage-collected.
  */
 export async function pairFolders(chunks: string, manifests: string): Promise<Failure | undefined> {
   const ofChunks = join(chunks, MARK)
@@ -24,7 +24,8 @@ export async function pairFolders(chunks: string, manifests: string): Promise<Fa
   try {
     for (const path of [ofManifests, ofChunks]) await writeWhole(path, () => Promise.resolve())
   } catch {
-    // The error is ignored, because a peer must start on a full disk. Its next start writes the markers.
+    // The error is ignored, because a peer must start on a full disk. Its next start writes the marker files of the
+    // manifest and chunk folders.
   }
   return undefined
 }

@@ -84,7 +84,7 @@ type Tasks = {
      */
     readonly bases?: readonly ((PatchBase & { readonly bytesMax: number }) | undefined)[]
   }) => Packed
-  /** Tasks for merges (../in-place/overlaid-chunks.ts). */
+  /** Tasks for merging a disk's overlay into its base file (../in-place/overlaid-chunks.ts). */
   readonly compare: (comparison: Comparison) => Compared
   readonly write: (job: { readonly file: number; readonly writes: readonly Writes[] }) => void
   /** Makes one zstd frame. */
@@ -99,8 +99,8 @@ type Tasks = {
   readonly seal: (chunk: { readonly id: ChunkId; readonly content: Uint8Array }) => readonly Uint8Array[]
   readonly press: (pressed: DeltaInput) => Uint8Array
   /**
-   * Makes a patch (images/patch.ts) for each chain. A chain's last frame is the whole new chunk, and the frames before
-   * it are the base.
+   * Makes a patch (images/patch.ts) for each chain of compressed frames. A chain's last frame is the whole new chunk,
+   * and the frames before it make up the chunk to which the patch applies.
    */
   readonly patch: (chains: readonly Chain[]) => readonly (Uint8Array | undefined)[]
   /** Makes a patch from `base` to `frame`. Here and in `join`, the result is empty if too much of the chunk changes. */
@@ -233,7 +233,10 @@ function readAll(file: number, chunks: Scan['chunks']): void {
       throw Object.assign(new Error('it became shorter while it was read'), { code: 'EIO' })
 }
 
-/** Returns the SHA-1 of each torrent piece in the scan. The scan must contain every non-zero chunk of these pieces. */
+/**
+ * Returns the SHA-1 of each torrent piece in a batch of scanned chunks. The batch must contain every non-zero chunk of
+ * these pieces.
+ */
 function piecesOf(
   { chunks }: Scan,
   { bytes, diskBytes }: NonNullable<Scan['pieces']>,

@@ -11,7 +11,7 @@ export type Message =
 
 type Port = {
   send(message: Message, transfer: readonly ArrayBuffer[]): void
-  /** Notifies the port of whether any call is waiting for its answer. */
+  /** Tells the message port between two threads whether any remote call is waiting for its answer. */
   waits?(isWaiting: boolean): void
 }
 

@@ -55,7 +55,7 @@ const EXIT_MS = 2_000
 /** The longest time that an exiting process waits for one thread. A task of an import takes a tenth of this time. */
 const LAST_CALL_MS = 3_000
 
-/** The flags of all threads that have not exited. */
+/** The shared status flags, such as IS_BUSY, of all worker threads that have not exited. */
 const running = new Set<Int32Array>()
 
 process.on('exit', () => {

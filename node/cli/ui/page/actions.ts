@@ -103,7 +103,10 @@ export const ACTIONS = {
 
 export type ActionName = keyof typeof ACTIONS
 
-/** A request from the page, with the keys `action`, `subject`, `forecast` and the fields of the action. */
+/**
+ * A request from the web page of `godwit ui`, with the keys `action`, `subject`, `forecast` and the fields of the
+ * action.
+ */
 export type Order = Readonly<Record<string, string>>
 
 /** A message from a running command to the page. In the other direction the page sends `yes`, `no` or `cancel`. */

@@ -9,8 +9,8 @@ import { snapshotTree } from './snapshots.ts'
 import { closeViewer, drawViewerLine, openViewer } from './viewers.ts'
 
 /**
- * The subject of the panel. A VM is identified by its id, which survives a move. `last` is its last known state,
- * because a moving VM is briefly in no list.
+ * The VM or fleet that the web page's side panel shows. A VM is identified by its id, which survives a move. `last` is
+ * its last known state, because a moving VM is briefly in no list.
  */
 type Chosen =
   | { readonly kind: 'vm'; readonly id: string; last: Vm | undefined }

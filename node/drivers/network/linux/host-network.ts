@@ -104,8 +104,8 @@ export class Forwarding {
     const devices = hostDevices()
     if (before === undefined) return true
     if (devices.some((each) => VETH.test(each))) return false
-    // Forwarding stays on if another program, such as a VPN, has created a device since, because that program may rely
-    // on it.
+    // IP forwarding stays on if another program, such as a VPN, has created a network device since Godwit turned
+    // forwarding on, because that program may rely on it.
     if (devices.every((each) => !MANAGED.test(each) && (keyOf(each) in before || OWN.test(each))))
       for (const [key, value] of Object.entries({ 'ipv4/ip_forward': '0', ...before })) setSysctl(key, value)
     await loadRuleset(`${this.#file}.nft`, noTable(FORWARDING_TABLE))

@@ -16,8 +16,8 @@ export class Listener {
     this.#start = () => {
       const child = inside.spawn(program, args).on('close', () => {
         this.#child = undefined
-        // The program is restarted, because without it no packet would open a tunnel. The restart fails silently if the
-        // namespace is gone.
+        // The helper program is restarted, because without it no packet would open a tunnel. The restart fails silently
+        // if the network namespace is gone.
         sleep(RESTART_MS, undefined, { ref: false })
           .then(() => this.ensure())
           .catch(() => {})

@@ -11,8 +11,8 @@ import { findDaemon, startDaemon, waitFor } from './namespace.ts'
 import { pathOf } from './programs.ts'
 
 /**
- * Starts a new holder process in the router's namespace. It does nothing if the holder is alive, or if the namespace is
- * gone.
+ * Starts a new holder, the process that keeps the router's network namespace alive. It does nothing if the holder is
+ * alive, or if the namespace is gone.
  * @param daemons The pid files of the daemons inside the namespace.
  */
 export async function replaceLostHolder(

@@ -63,7 +63,7 @@ export class LinuxRouter {
   #devices = new Set<string>()
   #dns: ProcessId | undefined
   #served: readonly VmId[] = []
-  /** Whether this object's cached state matches the kernel's. */
+  /** Whether this router's cached state matches the kernel's. */
   #isKnown = false
   /** Why a published port or the LAN route is left out, if it clashes with the host. */
   #clash: string | undefined
@@ -302,7 +302,8 @@ export class LinuxRouter {
       const tap = tapOf(this.wiring, card.vm)
       return { tap, rateMbit: card.rateMbit, lines: batches.tapAddresses(tap, subnet, card) }
     })
-    // Only taps in this plan are recreated. A NIC that was added during this pass is handled by the next pass.
+    // Only taps in the router's given configuration are recreated. A NIC that was added while this configuration is
+    // being applied is handled by the next pass over the router.
     const renewed = new Map(this.#renewed.entries().filter(([name]) => taps.some(({ tap }) => tap === name)))
     await this.#removeDevices(
       [...renewed.keys()].filter((tap) => this.#devices.has(tap)),
@@ -455,7 +456,7 @@ export class LinuxRouter {
       await hostBatch([`link delete ${veth}`]).catch(unless(/Cannot find device|No such device/))
   }
 
-  /** Ends this process's helper, and leaves the router running. */
+  /** Ends the helper through which this process changes the router's routes, and leaves the router running. */
   close(): void {
     this.#routes?.close()
     this.#routes = undefined

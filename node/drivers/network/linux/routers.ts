@@ -45,8 +45,8 @@ export class LinuxRouters {
   }
 
   /**
-   * Applies the plans, and removes routers without a plan. A router whose new plan is malformed keeps its previous
-   * plan.
+   * Applies each router's desired configuration (its plan), and removes routers without a plan. A router whose new plan
+   * is malformed keeps its previous plan.
    */
   async apply(plans: readonly RouterPlan[]): Promise<void> {
     for (const [id, router] of this.routers) if (!plans.some((plan) => plan.id === id)) router.want(undefined)
@@ -78,7 +78,10 @@ export class LinuxRouters {
     return [...failed, ...dropped].map((fault) => ({ ...fault, why: fault.why.slice(0, 380) }))
   }
 
-  /** Sets up the device for a VM's NIC, and returns its router. Returns undefined while no plan has that NIC. */
+  /**
+   * Sets up the device for a VM's NIC, and returns its router. Returns undefined while no router has that NIC in its
+   * plan (its desired configuration).
+   */
   async serving(vm: VmId, network: string, isVeth: boolean): Promise<LinuxRouter | undefined> {
     const router = this.routers
       .values()

@@ -32,8 +32,8 @@ export class Vxlan {
   }
 
   /**
-   * Creates the device if needed, and makes `hosts` its neighbours. `own` and `hosts` are tunnel addresses. Resolves
-   * with whether the device is new.
+   * Creates the router's VXLAN device if needed, and makes `hosts` its neighbours. `own` and `hosts` are tunnel
+   * addresses. Resolves with whether the device is new.
    */
   async apply(tunnels: Namespace, own: string, hosts: ReadonlySet<string>): Promise<boolean> {
     const { router } = this

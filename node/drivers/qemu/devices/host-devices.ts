@@ -46,7 +46,10 @@ const pairs = z.array(z.tuple([z.string(), z.string()]))
 const claimSchema = z.object({ boot: z.string(), vm: z.string(), devices: pairs, drivers: pairs })
 type Claim = z.infer<typeof claimSchema>
 
-/** A running guest with its claim. `nodes` holds the device files of its plugged USB devices, by position in the spec. */
+/**
+ * A running guest with its claim, the record of the host devices that it has taken. `nodes` holds the device files of
+ * its plugged USB devices, by position in the spec.
+ */
 type Followed = { readonly guest: Running; readonly claim: Claim; readonly nodes: (string | undefined)[] }
 
 export class HostDevices {
@@ -69,8 +72,8 @@ export class HostDevices {
   }
 
   /**
-   * Throws the errors that `take` would throw, without taking a device. Claims of other guests are ignored, because the
-   * site's log records which VM holds a device.
+   * Throws the errors that `take` would throw, without reserving a device for the guest. Other guests' reservations on
+   * this host are ignored, because the site's log records which VM holds a device.
    */
   async check(spec: VmSpec): Promise<void> {
     await this.#find(spec, [])

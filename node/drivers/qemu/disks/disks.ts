@@ -53,8 +53,8 @@ import type { Disk } from './folder/staged-disks.ts'
 import { keepChanges } from './folder/emptying.ts'
 
 /**
- * The most data that is written into an overlay on a similar base when a disk is made from a recovery point, about a
- * second of work. A disk that differs more from every base gets its own base.
+ * The most data that is written into an overlay on a similar backing file when a disk is made from a recovery point,
+ * about a second of work. A disk that differs more from every backing file gets its own.
  */
 const NEAR_BYTES_MAX = 256 * 1024 ** 2
 
@@ -66,23 +66,23 @@ type CopyDisks = {
   names(): string[]
   disksOf(name: string): readonly Disk[] | undefined
   folder(name: string): string
-  /** Returns whether the copy is in a pool, whose file system may hang. */
+  /** Returns whether the synchronous copy is in a storage pool, whose file system may hang. */
   isPooled(name: string): boolean
   /**
-   * Registers two callbacks, once. `withWriter` lets a merge change the files of a copy. `load` reads the copies of a
-   * pool that has become available again.
+   * Registers two callbacks, once. `withWriter` lets the merge of an overlay into its backing file change the files of
+   * a synchronous copy. `load` reads the synchronous copies of a storage pool that has become available again.
    */
   follow(withWriter: WithWriter, load: () => Promise<void>): void
-  /** Creates a copy, and resolves when its disks and their bases are complete and synced. */
+  /** Creates a synchronous copy, and resolves when its disks and their backing files are complete and synced. */
   make(name: string, copy: NewCopy): Promise<void>
   /**
-   * Checks a copy's disks before a program opens them. If an earlier release has deleted a base, this waits until the
-   * base is written again.
+   * Checks a synchronous copy's disks before a program opens them. If an earlier release has deleted a disk's base
+   * file, this waits until that file is written again.
    */
   check(name: string): Promise<void>
   capture(name: string): Promise<DiskState>
   /**
-   * Turns a copy into the disks of `vm`.
+   * Turns a synchronous copy on this host into the disks of `vm`.
    * @throws GodwitError ILLEGAL_STATE when the VM already has disks here.
    */
   promote(name: string, vm: VmId, extras: Extras): Promise<void>
@@ -163,13 +163,14 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   async function ready(vm: VmId, state: DiskState, extras: Extras): Promise<DiskFile[]> {
     if (folders.all.length > 1) await settleOrStay(vm)
     return folders.making(homeOf(vm), 'vms', vm, async (here) => {
-      // A failure of staging is ignored, because `prepare` then creates the disks or reports the cause.
+      // A failure to make the disks in advance is ignored, because `prepare` then creates the disks or reports the
+      // cause.
       if (extras.origin !== undefined && !here.vms.has(vm))
         await here.stage(vm, state, NEAR_BYTES_MAX).catch(() => {})
       const inTurn = (): Promise<DiskFile[]> => here.inTurn(() => prepare(here, vm, state, extras))
       if (here.vms.has(vm) || here.staged.find(vm, state) !== undefined) return inTurn()
-      // The bases are opened outside the folder's queue. They take minutes on a nearly full host, and other VMs must
-      // not wait for that.
+      // The backing files are opened outside the disk folder's queue. That takes minutes on a nearly full host, and
+      // other VMs must not wait for it.
       await here.id.check()
       await using _bases = await here.expect(imagesOf(state))
       for (const { image } of state) await here.openBase(vm, image)
@@ -261,7 +262,8 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       ...neededBy(disksOf(vm) ?? []),
       ...folders.all.flatMap(({ staged }) => staged.bases(vm)),
     ],
-    // A capture bypasses the folder's queue, so it does not wait for changes to the disks of other VMs.
+    // Storing a VM's disks as images (a capture) bypasses the disk folder's queue, so it does not wait for changes to
+    // the disks of other VMs.
     capture: (vm, done, moment) =>
       answer(
         captures.run(vm, moment, (turn) => folders.in('vms', vm, (here) => capture(here, 'vms', vm, turn))),

@@ -45,8 +45,9 @@ const recordSchema = z.object({
   id: z.string(),
   point: z.unknown().transform((value) => pointShape(value, 'point')),
   /**
-   * Where the copy's consistent content is. With `point` the files still equal the recovery point. With `snapshots` it
-   * is in their internal snapshots. With `files` it is in the files, which have received synchronous writes.
+   * Where the synchronous copy's consistent content is. With `point` its files still equal the recovery point from
+   * which it was made. With `snapshots` it is in their internal snapshots. With `files` it is in the files, which have
+   * received synchronous writes.
    */
   whole: z.enum(['point', 'snapshots', 'files']),
   /** The time from which the copy's consistent disk content dates, or an earlier time. */
@@ -61,21 +62,24 @@ const recordSchema = z.object({
 })
 
 type CopyRecord = z.infer<typeof recordSchema>
-/** A copy that this host stores: the name of its folder, and its copy.json. */
+/** A synchronous copy that this host stores: the name of its folder, and its copy.json. */
 type Held = { readonly name: string; readonly record: CopyRecord }
 
 type Options = {
   /** The folder that contains the machine folders. */
   readonly machines: string
   readonly disks: QemuDisks
-  /** The ports on which copies may listen, from the configuration key `copyPorts`. */
+  /** The ports on which the daemons of synchronous copies may listen, from the configuration key `copyPorts`. */
   readonly ports: string
 }
 
 /** Returns the address at which a peer can reach this host. */
 type AddressFor = (peer: PeerId) => Promise<string>
 
-/** Loads this host's copies. Returns a function that completes the setup, because the network is opened later. */
+/**
+ * Loads the synchronous copies of VMs' disks that this host keeps as a standby. Returns a function that completes the
+ * setup, because the network is opened later.
+ */
 export async function openCopies(options: Options): Promise<(addressFor: AddressFor) => Copies> {
   const files = new CopyFiles(options)
   const inTurn = turnsByKey<VmId>()
@@ -90,8 +94,8 @@ export async function openCopies(options: Options): Promise<(addressFor: Address
   return (addressFor) => ({
     of: (vm) => files.describe(vm),
     all: () => [...files.held.keys()].flatMap((vm) => files.describe(vm) ?? []),
-    // The creation of copies does not share the queue of their other operations. Writing a base may take hours, and a
-    // `close` of the earlier copy must not wait for that.
+    // The creation of synchronous copies does not share the queue of their other operations. Writing a backing file may
+    // take hours, and a `close` of the earlier copy must not wait for that.
     create: withDone((id: string, point: Point) =>
       inTurnToMake(point.vm, async () => {
         const made = await files.make(id, point)
@@ -118,8 +122,8 @@ class CopyFiles {
   readonly #options: Options
   readonly #disks: QemuDisks['copies']
   /**
-   * The cached time of the last write to each copy in a pool, by folder name. `describe` refreshes it in the
-   * background, because a pool is never read synchronously.
+   * The cached time of the last write to each standby copy in a storage pool, by folder name. `describe` refreshes it
+   * in the background, because a pool is never read synchronously.
    */
   readonly #written = new Map<string, { atMs: number; asking: Promise<void> | undefined }>()
   #lastNumber = 0
@@ -130,8 +134,8 @@ class CopyFiles {
   }
 
   /**
-   * Reads the records of the copies, at startup and whenever a pool returns. A folder with a damaged record is ignored,
-   * and stays until the VM gets another copy.
+   * Reads the records of this standby's synchronous copies, at startup and whenever a storage pool is available again.
+   * A folder with a damaged record is ignored, and stays until the VM gets another copy.
    */
   async load(): Promise<void> {
     for (const name of this.#disks.names().toSorted((a, b) => numberOf(a) - numberOf(b))) {
@@ -142,8 +146,8 @@ class CopyFiles {
         readJsonWithSum(text, []),
       )
       if (record === undefined) continue
-      // An older copy of the VM remains after a crash. A failure to delete it is ignored, so that it keeps no guest
-      // from starting.
+      // A crash may leave an older synchronous copy of the VM behind. A failure to delete it is ignored, so that it
+      // keeps no guest from starting.
       if (earlier !== undefined) await this.#delete(record.point.vm, [earlier.name]).catch(() => {})
       this.held.set(record.point.vm, { name, record })
       if (this.#disks.isPooled(name)) await this.#askWritten({ name, record })
@@ -204,12 +208,15 @@ class CopyFiles {
     return { name, record }
   }
 
-  /** Makes `next` the VM's copy and deletes its older copies. Without `next`, all copies of the VM are deleted. */
+  /**
+   * Makes `next` the VM's synchronous copy and deletes its older copies. Without `next`, all copies of the VM are
+   * deleted.
+   */
   async replace(vm: VmId, next: Held | undefined): Promise<void> {
     const below = next === undefined ? Infinity : numberOf(next.name)
     const earlier = this.#disks.names().filter((name) => name.startsWith(`${vm}.`) && numberOf(name) < below)
-    // The new folder already has its final name, so it would count as the copy after a crash too. But a `remove` may
-    // have deleted it meanwhile.
+    // The new folder already has its final name, so it would count as the VM's synchronous copy after a crash too. But
+    // a `remove` may have deleted it meanwhile.
     if (next !== undefined && this.#disks.disksOf(next.name) !== undefined) this.held.set(vm, next)
     await this.#delete(vm, earlier)
   }
@@ -253,8 +260,8 @@ class CopyFiles {
   }
 
   /**
-   * Runs a merge step with the daemon that writes a copy, if it runs (`DiskSet.withWriter` in
-   * ../disks/merging/upkeep.ts).
+   * Runs one step of an overlay's merge with the storage daemon that writes a synchronous copy, if that daemon runs
+   * (`DiskSet.withWriter` in ../disks/merging/upkeep.ts).
    */
   async withWriter(
     vm: VmId,
@@ -271,7 +278,7 @@ class CopyFiles {
   async keepVariables(vm: VmId, id: string, variables: Uint8Array): Promise<void> {
     if (this.needed(vm).record.id !== id)
       throw new GodwitError({ code: 'NOT_FOUND', what: 'synchronous copy', name: id })
-    // The variables are validated here, because damaged variables would make the takeover fail.
+    // The UEFI variables are validated here, because damaged variables would make the standby's takeover fail.
     unpackState(variables)
     await this.#change(vm, { variables: Buffer.from(variables).toString('base64') })
   }
@@ -307,7 +314,7 @@ class CopyFiles {
     this.held.set(vm, { name, record })
   }
 
-  /** Returns the copy's disks that the guest can write, which excludes CD-ROMs and unused slots. */
+  /** Returns the synchronous copy's disks that the guest can write, which excludes CD-ROMs and unused slots. */
   #exported({ name, record: { point } }: Held): Exported[] {
     const spec = specOf(point)
     const folder = this.#disks.folder(name)

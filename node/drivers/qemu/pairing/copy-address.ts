@@ -14,9 +14,8 @@ import type { Qmp } from '../qmp.ts'
 const ANY_PORT = 9
 
 /**
- * Returns the single address on which a copy listens for `host`. It is the source address of the route to `host`,
- * unless this peer is configured to listen on other addresses only.
- *
+ * Returns the single address on which the NBD server of a VM's synchronous copy listens for `host`. It is the source
+ * address of the route to `host`, unless this peer is configured to listen on other addresses only.
  * @param listen The multiaddrs of this peer's configuration.
  */
 export async function addressToward(host: string, listen: readonly string[]): Promise<string> {

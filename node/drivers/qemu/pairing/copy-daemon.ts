@@ -48,13 +48,16 @@ type CopyDaemonOptions = Omit<CopyAddress, 'port'> & {
   /** The name of the VM, for error messages. */
   readonly name: string
   readonly disks: readonly Exported[]
-  /** The ports on which the daemon may listen, from the configuration key `copyPorts`. */
+  /**
+   * The ports on which the qemu-storage-daemon of a synchronous copy may listen, from the configuration key
+   * `copyPorts`.
+   */
   readonly ports: string
 }
 
 /**
- * Starts a copy's daemon, and returns its port once it serves every disk. No daemon may be running for this folder, and
- * a failed start leaves none running.
+ * Starts the qemu-storage-daemon of a synchronous copy, and returns its port once it serves every disk. No daemon may
+ * be running for this folder, and a failed start leaves none running.
  */
 export async function startDaemon(folder: MachineFolder, terms: CopyDaemonOptions): Promise<number> {
   const { host, key, name, ports } = terms
@@ -130,7 +133,8 @@ const lentFolder = async (disks: readonly Exported[]): Promise<string> =>
   join(await realpath(dirname(disks[0]?.path ?? '')), 'daemon.lent')
 
 /**
- * Returns the handle through which a merge changes the daemon's block graph.
+ * Returns the handle through which the merge of an overlay changes the block graph of a synchronous copy's
+ * qemu-storage-daemon.
  * @param disks The disks that the daemon serves.
  */
 export async function writerOf(qmp: Qmp, disks: readonly Exported[]): Promise<Writer> {
@@ -138,7 +142,10 @@ export async function writerOf(qmp: Qmp, disks: readonly Exported[]): Promise<Wr
   return { qmp, lend: (...terms) => lendFile(confinement, ...terms), options: NO_HOLES }
 }
 
-/** Stops a copy's daemon and deletes its folder. Once this resolves, no daemon of that folder can write any more. */
+/**
+ * Stops the qemu-storage-daemon of a synchronous copy and deletes its folder. Once this resolves, no daemon of that
+ * folder can write any more.
+ */
 export async function endDaemon(folder: MachineFolder, name: string): Promise<void> {
   if (!(await exists(folder.path))) return
   const daemon = (await readProcesses(folder))?.guest
@@ -146,7 +153,8 @@ export async function endDaemon(folder: MachineFolder, name: string): Promise<vo
     await signalProcess(daemon, 'SIGTERM')
     if (!(await poll(QUIT_MS, async () => !(await isAlive(daemon))))) await signalProcess(daemon, 'SIGKILL')
   }
-  // The lock proves that the daemon is gone, because it is released only when the last thread has ended.
+  // Getting the lock in its folder proves that the storage daemon is gone, because the lock is released only when the
+  // daemon's last thread has ended.
   if (!(await revokePermit(folder, LOCK_SECONDS)))
     throw qemuFailure(name, `the daemon of its copy has not ended within ${LOCK_SECONDS} s`)
   void removeGroup(await readFile(folder.file('cgroup'), 'utf8').catch(() => ''))

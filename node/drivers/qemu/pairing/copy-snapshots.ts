@@ -1,7 +1,7 @@
 /**
- * Preserves the last consistent content of a copy during a catch-up, as an internal snapshot in each qcow2 file.
- * Creating, applying or deleting a snapshot copies no data, and takes time only for the file's tables. A crash during
- * such an operation leaks clusters, but leaves both contents unchanged.
+ * Preserves the last consistent content of a synchronous copy while it catches up with its VM's disks, as an internal
+ * snapshot in each qcow2 file. Creating, applying or deleting a snapshot copies no data, and takes time only for the
+ * file's tables. A crash during such an operation leaks clusters, but leaves both contents unchanged.
  */
 import { resolve } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
@@ -35,7 +35,10 @@ export async function deleteSnapshots(disks: readonly Exported[]): Promise<void>
   for (const { path } of disks) if (await hasSnapshots(path)) await snapshot('-d', path)
 }
 
-/** Deletes the snapshots through the running daemon. Writes to a disk wait meanwhile. */
+/**
+ * Deletes the internal qcow2 snapshots of a standby copy through the running QEMU daemon that serves it. Writes to a
+ * disk wait meanwhile.
+ */
 export async function deleteServedSnapshots(qmp: Qmp, disks: readonly Exported[]): Promise<void> {
   const nodes = await nodesOf(qmp)
   for (const { slot } of disks)

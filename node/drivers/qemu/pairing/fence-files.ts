@@ -9,14 +9,23 @@ import type { MachineFolder, Processes } from '../../common/machine-folder.ts'
 import { because } from '../../../../protocols/causes.ts'
 
 export type FenceState = {
-  /** Whether the keeper supports fencing. A keeper that an earlier release has started does not. */
+  /**
+   * Whether the keeper (the guest's parent process) can freeze the guest when its lease ends. A keeper that an earlier
+   * release has started cannot.
+   */
   readonly canFence: boolean
-  /** Whether the keeper's watcher process, which enforces the lease, is running. */
+  /**
+   * Whether the watcher process that enforces the guest's lease is running. It belongs to the keeper, the guest's
+   * parent process.
+   */
   readonly isFenced: boolean
   readonly isFrozen: boolean
 }
 
-/** The reason why a guest that an earlier release has started gets neither a fence nor a synchronous copy. */
+/**
+ * The reason why a guest that an earlier release has started gets neither a synchronous copy nor a fence, which would
+ * freeze it when its lease ends.
+ */
 export const EARLIER = because(
   'needs-restart',
   'an earlier version of godwit has started it; restart or move it',

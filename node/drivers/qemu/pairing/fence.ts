@@ -47,8 +47,8 @@ export function openFences(guests: QemuHypervisor): Fences {
     await moveFence(vm, guests.folderOf(vm), untilMs, (canFence) => whyNot(canFence)?.why)
     const guest = guests.watched(vm)
     if (guest !== undefined) return guest.process.readFence()
-    // The guest may still be in the middle of its adoption. A lease renewal must not wait for that, so the state is
-    // read in the background.
+    // This peer may still be adopting the guest from its earlier process. A lease renewal must not wait for that, so
+    // whether the guest is frozen is read in the background.
     void guests.guestOf(vm).then((found) => found?.process.readFence())
   }
 
@@ -60,8 +60,8 @@ export function openFences(guests: QemuHypervisor): Fences {
 }
 
 /**
- * Sets the end of a guest's lease, or lifts the fence. Resolves when the guest is frozen or running accordingly, or has
- * ended.
+ * Sets the end of a guest's lease, at which the guest is frozen, or lifts that deadline (the fence). Resolves when the
+ * guest is frozen or running accordingly, or has ended.
  */
 async function moveFence(
   vm: VmId,

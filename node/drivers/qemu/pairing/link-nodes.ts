@@ -30,7 +30,10 @@ export const PAUSE = 'pair-pause'
 export const IS_CONNECTION = /^(replica|fill)\d+$/
 const IS_LINK = /^((replica|fill|pair|parked)\d+|pair-pause)$/
 const KEY = 'pair-key'
-/** The timeout for connecting to a copy. It is short because QEMU stalls the guest while it connects. */
+/**
+ * The timeout for connecting to the standby's synchronous copy of a disk. It is short because QEMU stalls the guest
+ * while it connects.
+ */
 const CONNECT_SECONDS = 2
 /**
  * The timeout for ending a catch-up job. A job whose connection is cut ends once its reads of the local disk have
@@ -49,7 +52,7 @@ export type Export = {
 
 export const STUCK = 'its copy completes no write'
 
-/** Turns QEMU's error text for a failed write to the copy into a reason for the operator. */
+/** Turns QEMU's error text for a failed write to the guest's synchronous copy into a reason for the operator. */
 export const whyFailed = (error: string): string =>
   /No space left/.test(error) ? 'the disk of its copy is full' : `a write to its copy has failed: ${error}`
 
@@ -83,8 +86,8 @@ export const linkNodesAmong = (nodes: readonly DiskNode[]): string[] =>
   nodes.map((node) => node['node-name']).filter((name) => IS_LINK.test(name))
 
 /**
- * Returns the exports to which the disks are linked. Returns undefined unless every disk is paired and has caught up,
- * and no change of the link is half done.
+ * Returns the NBD exports that link the disks to their synchronous copies. Returns undefined unless every disk has a
+ * copy that has caught up, and no change of the link is half done.
  */
 export function exportsAmong(nodes: readonly DiskNode[], slots: readonly number[]): Export[] | undefined {
   const names = linkNodesAmong(nodes)
@@ -99,8 +102,8 @@ export function exportsAmong(nodes: readonly DiskNode[], slots: readonly number[
 }
 
 /**
- * Returns the options of an NBD node that connects to a copy. `reconnect-delay` is omitted, so that a request fails as
- * soon as its connection fails.
+ * Returns the options of an NBD node that connects to a synchronous copy. `reconnect-delay` is omitted, so that a
+ * request fails as soon as its connection fails.
  */
 const connectionOf = (
   kind: 'replica' | 'fill',
@@ -127,7 +130,10 @@ export async function connect(
     for (const each of exports) await qmp.execute('blockdev-add', connectionOf(kind, each))
 }
 
-/** Flushes the copy's disks by reopening their NBD nodes, because QEMU has no flush command. The guest stalls meanwhile. */
+/**
+ * Flushes the disks of the standby's synchronous copy by reopening their NBD nodes, because QEMU has no flush command.
+ * The guest stalls meanwhile.
+ */
 export async function flush(qmp: Qmp, kind: 'replica' | 'fill', exports: readonly Export[]): Promise<void> {
   for (const each of exports) await qmp.execute('blockdev-reopen', { options: [connectionOf(kind, each)] })
 }
@@ -135,8 +141,8 @@ export async function flush(qmp: Qmp, kind: 'replica' | 'fill', exports: readonl
 const instancesSchema = z.array(z.looseObject({ 'node-name': z.string().default('') }))
 
 /**
- * Yanks the connections to the copy, so that all its requests fail permanently. This works even while QEMU is blocked
- * on such a request and answers no other command.
+ * Yanks QEMU's connections to the synchronous copy, so that all requests to the copy fail permanently. This works even
+ * while QEMU is blocked on such a request and answers no other command.
  */
 export async function cut(qmp: Qmp): Promise<void> {
   for (const { type, 'node-name': name } of instancesSchema.parse(await qmp.executeAtOnce('query-yank')))
@@ -145,7 +151,10 @@ export async function cut(qmp: Qmp): Promise<void> {
       await qmp.executeAtOnce('yank', { instances: [{ type, 'node-name': name }] }).catch(() => {})
 }
 
-/** Attaches each disk's device to a quorum of the local disk and its copy. The guest's CPUs must be paused. */
+/**
+ * Attaches each disk's device to a QEMU quorum node over the local disk and its synchronous copy. The guest's CPUs must
+ * be paused.
+ */
 export async function plugPairs(qmp: Qmp, slots: readonly number[]): Promise<void> {
   const nodes = await nodesOf(qmp)
   for (const slot of slots) {
@@ -207,8 +216,8 @@ async function park(qmp: Qmp, slot: number, nodes: readonly DiskNode[]): Promise
 }
 
 /**
- * Calls `use` with a disk's top node, or with the filter of a capture above that node. Both are tried, because QEMU
- * refuses a writer under the filter, and a capture may begin or end at any time.
+ * Calls `use` with a disk's top block node, or with the filter that a capture (a snapshot in progress) puts above that
+ * node. Both are tried, because QEMU refuses a writer under the filter, and a capture may begin or end at any time.
  */
 function withTopOf(
   nodes: readonly DiskNode[],
@@ -229,7 +238,7 @@ const jobsSchema = z.array(
 )
 type Job = z.infer<typeof jobsSchema>[number]
 
-/** Returns the backup jobs of a catch-up, which are named after their target nodes. */
+/** Returns QEMU's backup jobs that bring a synchronous copy up to date. They are named after their target block nodes. */
 export const jobsOf = async (qmp: Qmp): Promise<Job[]> =>
   jobsSchema.parse(await qmp.execute('query-jobs')).filter(({ id }) => IS_CONNECTION.test(id))
 

@@ -45,7 +45,10 @@ import {
   trackedAmong,
 } from './noted-blocks.ts'
 
-/** The timeout for querying the link's state from QEMU. A hung QEMU must not delay the adoption of other guests. */
+/**
+ * The timeout for asking QEMU for the state of the link to a guest's synchronous copy. A hung QEMU must not delay the
+ * adoption of other guests.
+ */
 const FIND_MS = 3_000
 /**
  * The interval at which flushed blocks are dropped from the dirty bitmaps. A catch-up therefore resends the writes of
@@ -83,7 +86,7 @@ export class GuestLink {
   #found: Promise<void> | undefined
   /** The controller that is aborted when the connections to the synchronous copy are cut. */
   #session = new AbortController()
-  /** Whether the link has paused the guest's CPUs, as the marker node PAUSE records in QEMU. */
+  /** Whether this link to the synchronous copy has paused the guest's CPUs, as the marker node PAUSE records in QEMU. */
   #hasStopped = false
 
   constructor(guest: LinkedGuest) {
@@ -94,7 +97,10 @@ export class GuestLink {
     return this.#link
   }
 
-  /** Whether the link is catching up or broken, so that a disk error may come from the copy. */
+  /**
+   * Whether the link to the guest's synchronous copy is catching up or broken, so that a disk error may come from that
+   * copy.
+   */
   get isUnsteady(): boolean {
     return this.#found !== undefined && ['catching-up', 'broken'].includes(this.#link.state)
   }
@@ -104,7 +110,10 @@ export class GuestLink {
     return this.#found !== undefined
   }
 
-  /** Reads the link's state from QEMU, once. It never rejects: after a failure, the next call tries again. */
+  /**
+   * Reads the state of the guest's link to its synchronous copy from QEMU, once. It never rejects: after a failure, the
+   * next call tries again.
+   */
   find(): Promise<void> {
     return (this.#found ??= this.#find().catch(() => (this.#found = undefined)))
   }
@@ -132,12 +141,18 @@ export class GuestLink {
     if ((await statusOf(qmp, FIND_MS).catch(() => '')) === 'io-error') this.#fail(qmp, 'a write has failed')
   }
 
-  /** Reads again which copy the dirty bitmaps track. Call it after disks were grown, added or replaced. */
+  /**
+   * Reads again which synchronous copy of the guest's disks the dirty bitmaps track. Call it after disks were grown,
+   * added or replaced.
+   */
   async checkTracks(): Promise<void> {
     this.#set({ ...this.#link, tracks: trackedAmong(await nodesOf(await this.#guest.connected())) })
   }
 
-  /** Reads the guest's run state with `read`, but reports a guest that is paused only because of its link as running. */
+  /**
+   * Reads the guest's run state with `read`. A guest that is paused only because of the link to its synchronous copy is
+   * reported as running.
+   */
   async seen(read: () => Promise<RunState | undefined>): Promise<RunState | undefined> {
     const hadStopped = this.#hasStopped
     const wasUnsteady = this.isUnsteady
@@ -148,8 +163,8 @@ export class GuestLink {
   }
 
   /**
-   * Returns whether the guest is paused only because of its link, and will resume when it is unpaired. Call it within
-   * the guest's `inTurn`.
+   * Returns whether the guest is paused only because of the link to its synchronous copy, and will resume when it is
+   * unlinked. Call it within the guest's `inTurn`.
    */
   async isWaiting(): Promise<boolean> {
     if (this.#hasStopped) return true
@@ -157,16 +172,16 @@ export class GuestLink {
   }
 
   /**
-   * Records that the guest is paused because of its link. Call it within the guest's `inTurn` before a reset, after
-   * which QEMU does not report why the guest was paused.
+   * Records that the guest is paused because of the link to its synchronous copy. Call it within the guest's `inTurn`
+   * before a reset, after which QEMU does not report why the guest was paused.
    */
   async keepWaiting(): Promise<void> {
     if (await this.isWaiting()) await this.#markStop(await this.#guest.connected())
   }
 
   /**
-   * Runs `work`, which changes the guest's block nodes, while the link changes no nodes. Throws BUSY instead of waiting
-   * for a catch-up.
+   * Runs `work`, which changes the guest's block nodes, while the link to the synchronous copy changes no nodes. Throws
+   * BUSY instead of waiting for that copy to catch up.
    */
   async whileSteady(work: () => Promise<void>): Promise<void> {
     const refuse = (): void => {
@@ -233,7 +248,10 @@ export class GuestLink {
     await this.#inTurn(async () => (this.#link.state === 'broken' ? this.#dismantle() : undefined))
   }
 
-  /** Cancels the link's catch-up and monitoring. Call it when the guest has ended, or the peer stops watching it. */
+  /**
+   * Cancels the catch-up and the monitoring of the link to the guest's synchronous copy. Call it when the guest has
+   * ended, or the peer stops watching it.
+   */
   close(): void {
     this.#session.abort(new GodwitError({ code: 'CANCELLED', what: 'the catch-up of a copy' }))
   }
@@ -277,14 +295,18 @@ export class GuestLink {
     await qmp.execute('blockdev-add', { driver: 'null-co', 'node-name': PAUSE })
   }
 
-  /** Watches QEMU's error events and the copy's server until the link is cut. Resolves when the server has answered. */
+  /**
+   * Watches QEMU's error events and the server of the synchronous copy until the guest's link to that copy is cut.
+   * Resolves when the server has answered.
+   */
   #watch(qmp: Qmp, server: Pick<Export, 'host' | 'port'>): Promise<void> {
     const { signal } = this.#session
     const sinceMs = performance.now()
     const end = qmp.onEvent(({ atMs, data, name }: QmpEvent) => {
       const isCatchingUp = this.#link.state === 'catching-up'
       const error = String(data['error'] ?? data['reason'])
-      // During a catch-up, the backup job's filter can fail a write without any report from the quorum.
+      // While the synchronous copy catches up, the filter node of QEMU's backup job can fail a write without any report
+      // from QEMU's quorum node.
       if (name === 'BLOCK_IO_ERROR' && isCatchingUp) this.#fail(qmp, whyFailed(error))
       // QEMU delays repeated error reports by up to a second, so a report may belong to an earlier link to a copy.
       if (name !== 'QUORUM_REPORT_BAD' || atMs < sinceMs) return

@@ -9,7 +9,10 @@ import type { GuestLink } from './link.ts'
 
 export function openLinks(guests: QemuHypervisor, fences: Fences): Omit<Links, 'fence'> {
   const handlers: ((vm: VmId) => void)[] = []
-  /** Returns the link of a VM's guest and subscribes the handlers to it, because each new guest has a new link. */
+  /**
+   * Returns the link between a VM's guest and its synchronous copy, and subscribes the handlers to it, because each new
+   * guest has a new link.
+   */
   const linkOf = (vm: VmId): GuestLink | undefined => {
     const link = guests.watched(vm)?.link
     if (link !== undefined)

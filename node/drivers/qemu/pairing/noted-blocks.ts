@@ -32,8 +32,8 @@ const ROUND = 'godwit-round'
 const WORKERS = 8
 const JOB_POLL_MS = 50
 /**
- * The copy's disk counts as hung when no block has been copied for this long. QMP commands that wait for that disk have
- * the same timeout.
+ * The synchronous copy's disk counts as hung when no block has been copied for this long. QMP commands that wait for
+ * that disk have the same timeout.
  */
 const STUCK_MS = 10_000
 
@@ -42,7 +42,7 @@ type Bitmap = DiskNode['dirty-bitmaps'][number] & {
   readonly copy: string
   readonly isValid: boolean
 }
-/** A disk with the bitmaps that track its copy, oldest first. */
+/** A disk with the dirty bitmaps that track where it may differ from its synchronous copy, oldest bitmap first. */
 type Disk = {
   readonly slot: number
   readonly node: string
@@ -51,8 +51,8 @@ type Disk = {
 }
 
 /**
- * Returns all disks with their bitmaps. CD-ROMs and unused slots are included, because a copy is outdated if one of
- * them has changed.
+ * Returns all disks with their dirty bitmaps. CD-ROMs and unused disk slots are included, because the standby's copy of
+ * the disks is outdated if one of them has changed.
  */
 const disksAmong = (nodes: readonly DiskNode[]): Disk[] =>
   [...topsAmong(nodes)].map(
@@ -80,7 +80,10 @@ const pairedDisks = async (qmp: Qmp, exports: readonly Export[]): Promise<(Disk 
   )
 }
 
-/** Returns the id of the copy whose differences all disks track with valid bitmaps, or undefined (`Link.tracks`). */
+/**
+ * Returns the id of the synchronous copy against which all disks track their differences with valid dirty bitmaps, or
+ * undefined (`Link.tracks`).
+ */
 export function trackedAmong(nodes: readonly DiskNode[]): string | undefined {
   const disks = disksAmong(nodes)
   const copy = disks[0]?.bitmaps[0]?.copy
@@ -123,8 +126,8 @@ async function transact(qmp: Qmp, actions: readonly Action[]): Promise<void> {
 }
 
 /**
- * Sends the dirty blocks to the copy, and returns the bytes sent. The guest must already write through its quorum
- * nodes. When this resolves, the copy is equal to the disks and flushed.
+ * Sends the dirty blocks to the standby's synchronous copy, and returns the bytes sent. The guest must already write
+ * through its quorum block nodes in QEMU. When this resolves, the copy is equal to the disks and flushed.
  */
 export async function sendNoted(
   qmp: Qmp,
@@ -196,7 +199,8 @@ export async function forgetFlushed(
   const now = await flushesOf(qmp)
   const unflushed = aged.filter(({ slot }) => (now.get(slot) ?? 0) <= (before.get(slot) ?? Infinity))
   await flush(qmp, 'replica', unflushed)
-  // If the link has failed, the older bitmaps must stay, because they hold the write that the copy has refused.
+  // If the link to the synchronous copy has failed, the older dirty bitmaps must stay, because they hold the write that
+  // the copy has refused.
   signal.throwIfAborted()
   await transact(qmp, [
     ...aged.flatMap((disk) => removing(disk, disk.bitmaps.slice(0, -1))),

@@ -49,9 +49,9 @@ const MODULES = {
 /** The USB modules for printers, modems and common serial adapters. Debian's cloud kernel has no USB support. */
 const USB_MODULES = ['xhci-pci', 'usblp', 'cdc-acm', 'ch341', 'cp210x', 'ftdi_sio', 'pl2303']
 
-/** The timeout for each program that the build runs, which is enough to download 60 MB at 512 kbit/s. */
+/** The timeout for each program that the kernel build runs, which is enough to download 60 MB at 512 kbit/s. */
 const STEP_MS = 20 * 60_000
-/** The limit on a program's output, which must hold a decompressed module. The largest module has 5 MiB. */
+/** The limit on a program's output, which must hold a decompressed kernel module. The largest module has 5 MiB. */
 const OUTPUT_BYTES_MAX = 64 * 1024 ** 2
 
 type Files = Map<string, Uint8Array | string>

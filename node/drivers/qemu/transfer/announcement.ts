@@ -15,8 +15,8 @@ const PACKETS = { initial: 50, max: 550, rounds: 5, step: 100 }
 const STEP_MS = 128
 
 /**
- * Sends the announcement packets and sets the guest's clock, in the background. A guest without an agent must correct
- * its clock itself.
+ * Announces a resumed guest's location to the network's switches and sets the guest's clock, in the background. A guest
+ * without an agent must correct its clock itself.
  */
 export function announce(qmp: Qmp, agent: GuestAgent): void {
   void qmp.execute('announce-self', PACKETS).catch(() => {})

@@ -208,7 +208,8 @@ class Rounds {
 
   /** Sends the final changes. The guest must be paused. */
   async lastRound(): Promise<void> {
-    // A round in progress must finish, because the blocks that it has not read yet are in no other bitmap.
+    // A round of copying changed disk blocks that is in progress must finish, because the blocks that it has not read
+    // yet are in no other dirty bitmap.
     await this.#running
     await Promise.all(this.#current.map(async (each) => this.#pass(each, await changedExtents(each))))
   }

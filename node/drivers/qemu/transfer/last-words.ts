@@ -1,4 +1,7 @@
-/** Finds out why a QEMU has exited during a transfer. QEMU reports the reason only on stderr, which its keeper logs. */
+/**
+ * Finds out why a QEMU has exited during a transfer. QEMU reports the reason only on stderr, which its parent process
+ * (the keeper) logs.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { constants } from 'node:os'
 import { failureOf, type GodwitError } from '../../../../protocols/errors.ts'
@@ -17,7 +20,7 @@ export type Side = 'source' | 'destination'
  * and frees its memory in between.
  */
 const CLOSE_MS = 1_000
-/** The time to wait for the keeper to write QEMU's exit status. */
+/** The time to wait for QEMU's parent process (the keeper) to write QEMU's exit status. */
 const EXIT_MS = 3_000
 
 /** Returns the error for a transfer whose QEMU has exited, with QEMU's last messages. */

@@ -12,13 +12,22 @@ import type { Arch } from '../../../vm/hardware.ts'
  * prints a page in one to five milliseconds.
  */
 const SAMPLE_PAGES = 1_024
-/** The pages are read in these passes over the whole memory. Each number is the first page of a pass. */
+/**
+ * The sampled pages of a guest are read in several passes over its whole memory. Each number is the first sampled page
+ * of one pass.
+ */
 const PASSES = [0, 1]
 /** A slow or busy host begins no second pass of sampling the guest's memory after this time, because an operator waits. */
 const SAMPLE_MS = 1_000
-/** The number of page requests in flight, so that QEMU prints the next page while the peer parses the previous page. */
+/**
+ * The number of requests for guest memory pages in flight, so that QEMU's monitor prints the next page while the peer
+ * parses the previous page.
+ */
 const PAGES_AT_ONCE = 4
-/** The lowest sampled address. Devices are mapped below it, and reading them has side effects. */
+/**
+ * The lowest address of the guest's memory that is sampled. Devices are mapped below it, and reading them has side
+ * effects.
+ */
 const FIRST_ADDRESS = 1024 ** 2
 /** A machine of type q35 with at least `from` bytes has `low` of them below 4 GiB, and the rest above. */
 const SPLIT = { from: 0xb000_0000, low: 0x8000_0000, high: 2 ** 32 }

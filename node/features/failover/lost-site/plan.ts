@@ -1,6 +1,7 @@
 /**
- * Decides which VMs of a lost site come back in this peer's site: from which point, under which name, on which host, and in which order.
- * It changes nothing. A drill has the same plan, so it fails for whatever would keep a VM from coming back.
+ * Decides which VMs of a lost site come back in this peer's site: from which recovery point, under which name, on which
+ * host, and in which order. It changes nothing. A drill (a test of the recovery) has the same plan, so it fails for
+ * whatever would keep a VM from coming back.
  */
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'

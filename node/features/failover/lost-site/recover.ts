@@ -71,7 +71,8 @@ export const SITE_RECOVERY = {
     return yield* startJob(context, { kind: 'failover', subject: specOf(params).name }, function* (job) {
       const point = yield* fetchPoint(context, job, found)
       if (context.border.isClosed) yield* invite(context, point.vm)
-      // Another command may have brought the VM back since the plan.
+      // Checks that the VM does not already run, because another command may have brought it back since the site's
+      // recovery was planned.
       yield* claimMachine(context, job, { id: params.name, name: point.name })
       return yield* take(context, job, point, params)
     })
@@ -123,7 +124,7 @@ function* take(context: Context, job: Job, point: Point, order: Params<'recovery
   const { name } = specOf(order)
   const site = agreement.mesh.state.sites[from]?.name ?? from
   job.endIfCancelled(`the recovery of ${name}`)
-  // The lost site may have come back during the download.
+  // The recovery is refused if the lost site has come back during the download.
   const back = connectedOf(context, from).find(
     (peer) => context.observation.liveness.stateOf(peer) === 'alive',
   )

@@ -63,7 +63,8 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
     return sinceMs === undefined ? [] : ports.clock.wallMs() - sinceMs
   })
   const ages = [observation.digest(site)?.ageMs, ...missed.map((ms) => Math.max(0, ms) + NOTICED_MS)]
-  // Ages that reach back before this peer's start are dropped, because the peer heard nothing then.
+  // Ages of the last contact with the site are dropped if they reach back before this peer's start, because the peer
+  // heard nothing then.
   const known = ages.filter((ms): ms is number => ms !== undefined && ms < ports.clock.nowMs() - startedMs)
   const replicas = points.holdings.vms().flatMap((id) => {
     const point = points.holdings.of(id).findLast(({ role }) => role === 'replica')?.point
@@ -103,8 +104,8 @@ export function* findRemains(context: Context, site: string): Routine<Remains> {
 }
 
 /**
- * Lists the VMs of a lost site. Replicas outlive their VM, so a replica proves that a VM exists only if neither a
- * digest nor a log copy lists the site's VMs.
+ * Lists the VMs of a lost site. Replicas outlive their VM, so a replica proves that a VM exists only if neither the
+ * site's gossiped digest nor a copy of its log lists the site's VMs.
  */
 function vmsOf(
   context: Context,

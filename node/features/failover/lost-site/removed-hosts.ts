@@ -82,7 +82,8 @@ function lostGroupOf(
   const isLost =
     voters.length > 0 ? lacksMajority(context, voters) : needed.length > 0 && needed.every(isGone)
   if (!isLost) return []
-  // The log of a host of the site is newer than a log copy elsewhere.
+  // A host of the site is preferred as the holder of the site's log, because its log is newer than a log copy at
+  // another site.
   if (author !== undefined && !isGone(author))
     return [{ name, holder: { site: name, name: nameOfPeer(context, author) } }]
   return [

@@ -15,8 +15,8 @@ import type { Context } from '../context.ts'
 const READ_MS = 5_000
 
 /**
- * Returns why this site cannot open a point's secrets, or undefined if it can. Unreadable user data also gives
- * undefined, because the recovery reports that failure itself.
+ * Returns why this site cannot open the sealed secrets in a recovery point, or undefined if it can. Unreadable user
+ * data also gives undefined, because the recovery reports that failure itself.
  */
 export function* whySealed(
   context: Context,

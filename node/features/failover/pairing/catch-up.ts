@@ -30,7 +30,7 @@ const FAILURES_MAX = 8
 const STALE_MAX = 20
 
 export class CatchUp {
-  /** The id of the copy that the standby should have. */
+  /** The id of the synchronous copy of the VM's disks that the standby should have. */
   copy: string | undefined
   /**
    * The id of the session in which the standby receives the guest's writes. It is set while the guest is linked to its

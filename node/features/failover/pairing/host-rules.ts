@@ -20,34 +20,34 @@ import { because, type Reason } from '../../../../protocols/causes.ts'
 
 export type Sight = {
   readonly vm: VmId
-  /** The epoch of this host's grant for the VM. */
+  /** The ownership epoch of this host's grant, the record that entitles it to run the VM. */
   readonly epoch: Epoch
   readonly incarnation: number
   readonly note: PairNote | undefined
   /** The generation of the site's log, as far as this host has applied that log. */
   readonly generation: number
   /**
-   * Whether the site's log places the VM on this host under the grant's epoch. `agreed` is the log's pair state for
-   * that epoch.
+   * Whether the site's log places the VM on this host under the epoch of its grant (its permission to run here).
+   * `agreed` is the log's state of the pairing with the standby for that epoch.
    */
   readonly isPlaced: boolean
   readonly agreed: Pair | undefined
-  /** The state of the guest's link to its copy, or undefined if no guest runs. */
+  /** The state of the guest's link to the synchronous copy of its disks on the standby, or undefined if no guest runs. */
   readonly link: Link | undefined
   /**
-   * The host that should be the standby. `copy` is the id of the copy that it should have, and `reserves` says whether
-   * the VM's memory should be reserved there.
+   * The host that should be the VM's standby. `copy` is the id of the synchronous copy of the disks that it should
+   * have, and `reserves` says whether the VM's memory should be reserved there.
    */
   readonly standby: PeerId | undefined
   readonly copy: string | undefined
   readonly reserves: boolean
   /**
-   * The reason, if any, why the guest should currently run without its copy. `whyNotArmed` is the reason why it should
-   * not be armed.
+   * The reason, if any, why the guest should currently run without its synchronous copy. `whyNotArmed` is the reason
+   * why it should not be armed for automatic takeover.
    */
   readonly whyAlone: Reason | undefined
   readonly whyNotArmed: Reason | undefined
-  /** Whether the standby knows that the copy has caught up. */
+  /** Whether the standby knows that the VM's synchronous copy has caught up. */
   readonly isSettled: boolean
   /**
    * Whether the guest's keeper process will freeze the guest when the recorded lease ends. `isWaived` means that the
@@ -64,13 +64,13 @@ export type Step =
   | { readonly kind: 'propose' | 'ask-waiver' | 'lift-fence' | 'unpair' | 'pair' | 'settle' }
 
 /**
- * Returns the next steps, which may run in parallel. A write of the pair record is always the only step, because all
- * other steps follow from that record.
+ * Returns the host's next steps in pairing a VM with its standby, which may run in parallel. A write of the host's
+ * local record of the pair is always the only step, because all other steps follow from that record.
  */
 export function stepsOf(sight: Sight): Step[] {
   if (sight.isInDoubt) return []
-  // If the disks are lost, the copy is all that is left. The pair's state is left unchanged, so the standby takes over
-  // an armed VM when the lease ends.
+  // If the VM's disks are lost, the standby's copy is all that is left. The state of the pairing is left unchanged, so
+  // the standby takes over a VM with active automatic failover when the lease ends.
   if (sight.lacksDisks && sight.link === undefined) return []
   const next = nextNote(sight)
   if (next !== undefined) return [{ kind: 'write', note: next }]
@@ -94,8 +94,8 @@ export const isFree = (note: PairNote | undefined): boolean =>
   note === undefined || (note.lease === undefined && note.state === 'behind')
 
 /**
- * Returns whether the VM is armed, or may be about to be, without the host's pair record showing it. That happens when
- * this host's data folder was restored from a backup.
+ * Returns whether the VM is armed for automatic takeover, or may be about to be, without this host's own record of its
+ * pairing with the standby showing it. That happens when this host's data folder was restored from a backup.
  */
 export function isForgotten({
   agreed,
@@ -108,9 +108,10 @@ export function isForgotten({
 }
 
 /**
- * Returns whether the pair record comes from a backup and the site's log was recovered too, so that both may lack a
- * lease. The standby of that lease can take the VM in the log's older generation until it has presented its grants to
- * the new generation. Any host may be that standby.
+ * Returns whether this host's record of the VM's pairing with a standby comes from a backup and the site's log was
+ * recovered too, so that both may lack a failover lease. The standby of that lease can take the VM over in the log's
+ * older generation until it has presented its grants (its permissions to run VMs) to the new generation. Any host may
+ * be that standby.
  */
 export function isInDoubt(
   { incarnation, link, note }: Pick<Sight, 'incarnation' | 'link' | 'note'>,
@@ -134,8 +135,8 @@ function nextNote(sight: Sight): PairNote | undefined {
   const { agreed, epoch, generation, incarnation, note, standby, vm } = sight
   const n = Math.max(note?.n ?? 0, agreed?.n ?? 0) + 1
   if (agreed?.standby !== undefined && isForgotten(sight)) {
-    // A proposal that arms the VM may still be in flight. Its sequence number would directly follow that of the
-    // committed pair state.
+    // A proposal that arms the VM for automatic takeover may still be in flight. Its sequence number would directly
+    // follow that of the committed state of the host-standby pair.
     const armed = agreed.state === 'armed' ? agreed.n : agreed.n + 1
     const lease = { epoch, n: armed, generation: agreed.generation, standby: agreed.standby }
     const terms = { state: 'behind', standby: agreed.standby, reserves: agreed.reserves } as const
@@ -143,8 +144,9 @@ function nextNote(sight: Sight): PairNote | undefined {
   }
   const { lease, ...held } = note ?? { lease: undefined }
   if (lease !== undefined && note !== undefined && isReleased(note, lease, sight)) return held as PairNote
-  // A pair record from a restored data folder keeps the folder's old incarnation number until the site's log confirms
-  // this host's grant, because the restored grant may lack the log's epoch.
+  // A record of the VM's pairing with its standby that comes from a restored data folder keeps the folder's old
+  // incarnation number until the site's log confirms this host's grant (its permission to run the VM), because the
+  // restored grant may lack the log's epoch.
   const known = sight.isPlaced ? incarnation : (note?.incarnation ?? incarnation)
   const terms = { vm, epoch, incarnation: known, ...termsOf(sight) }
   const isOvertaken = note !== undefined && (agreed?.n ?? -1) >= note.n && !isAgreed(note, sight)
@@ -173,8 +175,9 @@ function stateOf(sight: Sight): PairNote['state'] {
 }
 
 /**
- * Returns whether a lease can be dropped because no takeover can follow from it. That the log lacks the arming entry
- * proves nothing, since the entry may be in flight. A later pair state or a later epoch voids that entry.
+ * Returns whether a VM's lease can be dropped because no takeover by its standby can follow from it. That the log lacks
+ * the entry that enables automatic failover proves nothing, since the entry may be in flight. A later state of the
+ * pairing with the standby, or a later epoch, voids that entry.
  */
 function isReleased(note: PairNote, lease: NonNullable<PairNote['lease']>, sight: Sight): boolean {
   const { agreed, epoch, generation, isPlaced, isWaived, link } = sight

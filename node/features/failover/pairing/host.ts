@@ -20,8 +20,8 @@ import type { HostPorts } from './ports.ts'
 import { because, type Reason } from '../../../../protocols/causes.ts'
 
 /**
- * The retry delay after a step that has changed nothing. It is far shorter than a lease, because a guest may be waiting
- * for the step.
+ * The retry delay after a step in pairing a VM with its standby has changed nothing. It is far shorter than the VM's
+ * lease, because a guest may be waiting for the step.
  */
 const AGAIN_MS = 200
 
@@ -31,7 +31,7 @@ export class PairHost {
   readonly #notes: Notes<PairNote>
   readonly #leases: Leases
   readonly #vms = new Map<VmId, PairedVm>()
-  /** The last reported state of each VM's copy. */
+  /** The last reported state of each VM's synchronous copy. */
   readonly #marks = new Map<VmId, CopyMark>()
   readonly #work = new SingleFlight()
   #isStopping = false
@@ -68,7 +68,10 @@ export class PairHost {
     this.#runner.stop()
   }
 
-  /** Renews all leases at once. Call it when a standby has connected, because that standby may have missed renewals. */
+  /**
+   * Renews the leases of all of this host's VMs with their standbys at once. Call it when a standby has connected,
+   * because that standby may have missed renewals.
+   */
   renew(): void {
     if (!this.#runner.isStopped) this.#leases.renew()
   }
@@ -82,8 +85,8 @@ export class PairHost {
   }
 
   /**
-   * Returns why the VM's guest may not start yet, or undefined if it may. A newly started guest would write without its
-   * copy.
+   * Returns why the VM's guest may not start yet, or undefined if it may. A newly started guest would write to its
+   * disks without updating their synchronous copy.
    */
   whyNoStart(grant: Grant): Reason | undefined {
     const { incarnation, self, site } = this.#ports
@@ -112,8 +115,8 @@ export class PairHost {
   }
 
   /**
-   * Drops a waiting VM's lease, because an operator is sure that the standby has not taken the VM and will not.
-   * Succeeds at once if the VM is not waiting.
+   * Drops the failover lease of a VM that is waiting to start, because an operator is sure that the standby has not
+   * taken the VM over and will not. Succeeds at once if the VM is not waiting.
    */
   force(vm: VmId, done: Done<void>): void {
     const note = this.#isInDoubt(vm) ? this.#freshNote(vm) : this.#notes.of(vm)
@@ -154,8 +157,9 @@ export class PairHost {
   }
 
   /**
-   * Returns the pair record that replaces the record in a data folder restored from a backup. It has a higher sequence
-   * number than all known pair states, and no copy.
+   * Returns a new record of the VM's standby and lease (the pair record), which replaces the record in a data folder
+   * restored from a backup. It has a higher sequence number than all known states of the pair, and names no synchronous
+   * copy.
    */
   #freshNote(vm: VmId): PairNote | undefined {
     const { incarnation, site } = this.#ports
@@ -234,8 +238,8 @@ export class PairHost {
   }
 
   /**
-   * Unlinks a guest from its copy. The driver may be slow, so `isUnpairing` keeps a new pair state from relying on a
-   * link that is about to end.
+   * Unlinks a guest from its synchronous copy. The driver may be slow, so `isUnpairing` keeps a new state of the
+   * pairing with the standby from relying on a link that is about to end.
    */
   #unpair(vm: VmId, done: () => void): void {
     const paired = this.#pairedOf(vm)

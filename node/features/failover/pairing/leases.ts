@@ -20,7 +20,7 @@ type Held = {
   readonly lease: Lease
   /** The time at which the newest lease renewal that the standby has confirmed was sent. */
   renewedMs: number
-  /** When this process first had the lease. */
+  /** The time at which this process first had the guest's lease from its standby. */
   readonly sinceMs: number
   isFenced: boolean
   isWaived: boolean
@@ -53,15 +53,18 @@ export class Leases {
     return held
   }
 
-  /** Returns how long this process has waited for a confirmed renewal, or 0 if the VM has no lease. */
+  /**
+   * Returns how long this process has waited for the standby to confirm a renewal of the VM's lease, or 0 if the VM has
+   * no lease.
+   */
   silentMs(vm: VmId): number {
     const held = this.of(vm)
     return held === undefined ? 0 : this.#ports.clock.nowMs() - Math.max(held.renewedMs, held.sinceMs)
   }
 
   /**
-   * Sends one renewal request to each standby, even if the previous request is unanswered. The lease of a VM without a
-   * guest is left to expire.
+   * Sends each standby one request to renew the leases of this host's VMs, even if the previous request is unanswered.
+   * The lease of a VM without a guest is left to expire.
    */
   renew(): void {
     const { links } = this.#ports
@@ -73,7 +76,7 @@ export class Leases {
       this.#renewAt(standby, some)
   }
 
-  /** Asks the standby for its promise never to take the VM under this lease. */
+  /** Asks the standby for its promise never to take the VM over under the guest's current lease. */
   askWaiver(vm: VmId, holds: Epoch, done: () => void): void {
     const held = this.of(vm)
     if (held === undefined) return done()

@@ -53,7 +53,10 @@ export class NewCopies {
     refuse(state)
   }
 
-  /** Releases the downloads of copies that the site's log does not name any more, or that have already caught up. */
+  /**
+   * Releases the downloads for new synchronous copies that the site's log does not name any more, or that have already
+   * caught up.
+   */
   endAbandoned(): void {
     const { self, site } = this.#ports
     for (const [vm, { copy, state }] of this.#makings) {
@@ -76,8 +79,8 @@ export class NewCopies {
   *#create(making: Making, point: Point, from: PeerId): Routine {
     const { copies, site } = this.#ports
     yield* waitFor((done) => (making.download = this.#ports.fetch(point, from, done)))
-    // The state is checked again, because this host may have taken the VM over from its earlier copy during the
-    // download.
+    // The state is checked again, because during the download this host may have taken the VM over, using its earlier
+    // synchronous copy.
     if (this.#makings.get(point.vm) !== making || site.state.vms[point.vm]?.host !== from) return
     making.state = 'creating'
     yield* waitFor((done) => copies.create(making.copy, point, done))

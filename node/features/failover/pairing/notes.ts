@@ -1,6 +1,6 @@
 /**
- * Stores a host's or a standby's local pair records ("notes"), one for each VM. A record takes effect once it is
- * synced. Each VM allows one write at a time.
+ * Stores the local records ("notes") that a VM's host or standby keeps about their pairing, one for each VM. A record
+ * takes effect once it is synced. Each VM allows one write at a time.
  */
 import type { Codec } from '../../../../protocols/codec.ts'
 import type { VmId } from '../../../../protocols/ids.ts'

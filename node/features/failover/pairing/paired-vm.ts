@@ -29,21 +29,21 @@ const ASK_AGAIN_MS = 5_000
 
 export class PairedVm {
   readonly catchUp: CatchUp
-  /** The state of the VM's link, lease and standby at the latest call of `look`. */
+  /** The state of the VM's link to its synchronous copy, of its lease and of its standby at the latest call of `look`. */
   sight: Sight | undefined
   isUnpairing = false
   readonly #ports: HostPorts
   readonly #choice: StandbyChoice
   /**
-   * The operations that need the guest unpaired: their reason, how many are in progress, and until when a retry is
-   * expected.
+   * The operations that need the guest unlinked from its synchronous copy: their reason, how many are in progress, and
+   * until when a retry is expected.
    */
   readonly #alone = { why: '', count: 0, untilMs: 0 }
   #calmSinceMs = Infinity
   #isAutomatic = false
   /** The way in which the VM's protection falls short of its spec, and the time at which that began. */
   #fault = { kind: '', sinceMs: 0, since: '' }
-  /** Why the copy fell behind, until it has caught up. */
+  /** Why the VM's synchronous copy fell behind. It is set until the copy has caught up. */
   #whyBroken: string | undefined
 
   constructor(ports: HostPorts, note: PairNote | undefined) {
@@ -106,7 +106,7 @@ export class PairedVm {
     return this.sight
   }
 
-  /** Returns the copy's state as operators see it, or undefined for a VM that should have no copy. */
+  /** Returns the state of the VM's synchronous copy as operators see it, or undefined for a VM that should have no copy. */
   mark(): CopyMark | undefined {
     const { clock } = this.#ports
     const mark = this.#state()
@@ -122,7 +122,7 @@ export class PairedVm {
     const { cause, ...shown } = mark
     return {
       ...shown,
-      // A copy without a fault needs no advice, so its reports carry no cause.
+      // A synchronous copy without a fault needs no advice for operators, so its reports carry no cause.
       ...(kind !== '' && { cause }),
       ...(this.#isAutomatic && { isAutomatic: true }),
       ...(lasts && { since: this.#fault.since }),
@@ -206,7 +206,10 @@ const whyFailing = (standby: string, failure: Failure): Reason =>
     ? atHost(standby, because('disk-full', 'does not keep up with the log of its site; its disk may be full'))
     : reasonOf(failure)
 
-/** The VM's record, if it names this host under the epoch of the grant. */
+/**
+ * Returns the VM's record in the site's state, if it names this host under the same epoch as the grant (this host's
+ * right to run the VM).
+ */
 export function placedBy({ vms }: SiteState, { epoch, vm }: Grant, self: string): SiteVm | undefined {
   const record = vms[vm]
   return record?.host === self && compareEpochs(record.epoch, epoch) === 0 ? record : undefined

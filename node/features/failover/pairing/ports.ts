@@ -32,7 +32,7 @@ type Shared = {
     heardLeader(): PeerId
   }
   propose(command: SiteCommand, done: Done<unknown>): void
-  /** Whether this host's guests and grants are known, and it may act on them. */
+  /** Whether this host's guests and grants (its stored rights to run VMs) are known, and it may act on them. */
   isReady(): boolean
   nameOf(peer: PeerId): string
   /** Notifies the peer that a guest may start, or that a VM's displayed state has changed. */
@@ -55,13 +55,16 @@ export type HostPorts = Shared & {
   lacksDisks?(vm: VmId): boolean
   /** Returns the synchronous copy that a VM should have, or undefined if it should have no copy. */
   wishOf(grant: Grant): Wish | undefined
-  /** Returns why an existing guest should not be paired: it is held for a move, or is about to end. */
+  /**
+   * Returns why an existing guest should not be paired with a standby host: it is paused for a move, or is about to
+   * end.
+   */
   whyAlone(vm: VmId): Reason | undefined
   /** Returns why a host of the site is unavailable, as a phrase that follows its name: "is lost", "is draining". */
   whyAway(host: PeerId): Reason | undefined
   /** Returns whether a host has left the mesh. The site's log may still list that host. */
   isRemoved?(host: PeerId): boolean
-  /** Returns the best host for a copy that is not in `except`, or the reason why there is no such host. */
+  /** Returns the best host outside `except` for the VM's synchronous copy, or the reason why there is no such host. */
   choose(vm: VmId, wish: Wish, except: readonly PeerId[]): { host: PeerId } | Reason
   /**
    * Returns the placement rule that a takeover by `host` would break, or what `host` lacks to start the VM. The phrase
@@ -85,24 +88,24 @@ export type StandbyPorts = Shared & {
   readonly copies: Omit<Copies, 'keepVariables'>
   /** Fetches the current TPM state for this standby's copies (tpm-follower.ts). */
   followTpms?(): void
-  /** Downloads a point's images from the VM's host, and keeps them until `release`. */
+  /** Downloads a recovery point's images from the VM's host, and keeps them until `release`. */
   fetch(point: Point, from: PeerId, done: Done<void>): { release(): void }
   /**
-   * Stores the point's user data for its VM, unless this host has fetched newer data. Calls `done` with the point's
-   * UEFI variables.
+   * Stores the recovery point's user data for its VM, unless this host has fetched newer data. Calls `done` with the
+   * point's UEFI variables.
    */
   unpack(point: Point, done: Done<Uint8Array | undefined>): void
   /**
-   * Returns the highest ownership epoch of the VM in this host's log, in its grant, and in its promise not to run the
-   * VM again.
+   * Returns the highest ownership epoch of the VM in this host's log, in its record that it may run the VM (the grant),
+   * and in its promise not to run the VM again.
    */
   highestEpoch(vm: VmId): Epoch | undefined
   hasGrant(vm: VmId): boolean
   /** Looks up the VM's disks. While they are unknown, a copy of the VM may exist although `copies` does not list it. */
   lookUpDisks?(vm: VmId): DiskPresence
   /**
-   * Returns whether the VM needs no copy here any more: it was deleted, has left the site, or is on this host with its
-   * own disks.
+   * Returns whether the VM needs no synchronous copy on this host any more: it was deleted, has left the site, or is on
+   * this host with its own disks.
    */
   isGone(vm: VmId): boolean
 }

@@ -11,8 +11,8 @@ import type { Rpc } from '../../../rpc/rpc.ts'
 import type { UserDataFiles } from '../../../vm/user-data-files.ts'
 
 /**
- * The interval at which the standby is polled. A VM may stay armed for this long after its standby has lost something
- * that it needs.
+ * The interval at which a VM's standby is polled. The VM may stay armed for automatic takeover for this long after its
+ * standby has lost something that it needs to start the VM.
  */
 const ASK_MS = 3_000
 
@@ -31,8 +31,8 @@ export class Readiness {
   readonly #ports: Ports
   readonly #vm: VmId
   /**
-   * The last answer of each host. Answers of earlier standbys are kept, so that the copy does not alternate between two
-   * hosts that cannot start the VM.
+   * Each host's last answer to whether it could start the VM. Answers of earlier standbys are kept, so that the
+   * synchronous copy does not alternate between two hosts that cannot start the VM.
    */
   readonly #answers = new Map<PeerId, Answer<'pair.prepare'>>()
   #dueMs = 0

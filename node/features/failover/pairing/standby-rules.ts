@@ -27,9 +27,9 @@ export type Sight = {
   readonly note: StandbyNote | undefined
   /** The id of this host's synchronous copy of the VM's disks. */
   readonly copy: string | undefined
-  /** Whether this host has a grant of the VM, which the log may have lost. */
+  /** Whether this host has a grant of the VM (a stored right to run it), which the log may have lost. */
   readonly hasGrant: boolean
-  /** The time since the last renewal that this host confirmed, or else since its peer started. */
+  /** The time since this standby last confirmed a renewal of the VM's lease, or else since its peer started. */
   readonly silentMs: number
   /** For how long the site's group has had a leader. */
   readonly ledMs: number
@@ -68,8 +68,8 @@ export function mayWaive(sight: Sight, arming: Arming, highest: Epoch | undefine
 }
 
 /**
- * Returns whether this host may have proposed a takeover in the log's current generation, under the lease `arming` or a
- * later pair state.
+ * Returns whether this standby may have proposed a takeover of the VM in the log's current generation, under the lease
+ * `arming` or a later state of the host-standby pair.
  */
 export const isTaking = ({ note, site }: Sight, arming: Arming): boolean =>
   note?.bar?.takes !== undefined && note.bar.generation === generationOf(site) && isBarred(note.bar, arming)
@@ -86,9 +86,8 @@ function isOnlyForced({ note, record, site }: Sight): boolean {
 }
 
 /**
- * Returns whether the copy may be deleted. It is not enough that the log lacks the VM or its pair, because a recovery
- * may have lost those entries.
- *
+ * Returns whether the standby may delete a VM's synchronous copy. It is not enough that the site's log lacks the VM or
+ * its pairing with a standby, because a recovery may have lost those entries.
  * @param isGone Whether the VM was deleted, has left the site, or is on this host with its own disks.
  */
 export function isNeedless(

@@ -76,8 +76,8 @@ export class Standby {
   }
 
   /**
-   * Waits, before the peer stops, until the hosts have disarmed their VMs. Without this peer's vote they may have no
-   * majority to do so.
+   * Waits, before this standby's peer stops, until the VMs' hosts have turned off automatic failover to it. Without
+   * this peer's vote they may have no majority to do so.
    */
   disarm(done: () => void): void {
     this.#isStopping = true
@@ -89,7 +89,10 @@ export class Standby {
     this.#runner.stop()
   }
 
-  /** Confirms lease renewals. A stopping peer confirms only the leases of VMs that are already armed. */
+  /**
+   * Confirms lease renewals. A stopping peer confirms only the leases of VMs that are already armed for automatic
+   * takeover by this standby.
+   */
   renew(leases: Params<'pair.renew'>['leases']): Answer<'pair.renew'> {
     const isStopping = this.#isStopping
     const renewed = leases
@@ -103,8 +106,8 @@ export class Standby {
   }
 
   /**
-   * Handles a host's request to waive a lease. Calls `done` with whether this standby promises never to take the VM
-   * under that lease.
+   * Handles a host's request to waive a VM's lease. Calls `done` with whether this standby promises never to take the
+   * VM over under that lease.
    */
   waive({ holds, vm, ...arming }: Params<'pair.waive'>, done: Done<boolean>): void {
     const sight = this.#look(vm)
@@ -156,8 +159,8 @@ export class Standby {
   }
 
   /**
-   * Returns the VM of a `pair.open` request. Throws unless the site's log has the same pair state as the request, and
-   * this host can act at once.
+   * Returns the VM of a `pair.open` request. Throws unless the site's log and the request agree on the state of the
+   * VM's pair (its host and standby), and this host can act at once.
    */
   #checkOrder({ copy, epoch, n, vm }: Params<'pair.open'>): SiteVm {
     const { self, site } = this.#ports
@@ -171,14 +174,14 @@ export class Standby {
   }
 
   /**
-   * Returns the record that is synced before the copy opens. Also lifts the in-memory ban on lease renewals if it
-   * belongs to a takeover that can never be committed.
+   * Returns the standby's record that is synced before the VM's synchronous copy opens. Also lifts the in-memory ban on
+   * lease renewals if it belongs to a takeover that can never be committed.
    */
   #noteToOpen(order: Params<'pair.open'>): StandbyNote {
     const { incarnation, site } = this.#ports
     const { epoch, n, vm } = order
-    // The proposed takeover (`takes`) is dropped from the record that bars lease renewals, because a later pair state
-    // in the log has voided that takeover.
+    // The proposed takeover (`takes`) is dropped from the record that bars lease renewals, because the site's log has a
+    // later state of the pairing of host and standby, which voids that takeover.
     const { takes: _, ...bar } = this.#notes.of(vm)?.bar ?? { epoch, n: 0, generation: 0 }
     const generation = generationOf(site.state)
     const note = { vm, epoch, incarnation, generation, index: site.appliedIndex }
@@ -192,8 +195,8 @@ export class Standby {
   }
 
   /**
-   * Takes the VM over on an operator's order, whatever the state of its pair. Calls `done` once the takeover is
-   * committed.
+   * Takes the VM over on an operator's order, whatever the state of its synchronous copy. Calls `done` once the
+   * takeover is committed.
    */
   takeByForce(vm: VmId, done: Done<void>): void {
     const record = this.#ports.site.state.vms[vm]
@@ -204,8 +207,8 @@ export class Standby {
   }
 
   /**
-   * Returns whether the disks of this grant must come from this host's copy. The grant's `origin` normally says so, but
-   * a log recovery may have lost it.
+   * Returns whether the disks of this grant (the right to run a VM) must come from this host's synchronous copy. The
+   * grant's `origin` normally says so, but a log recovery may have lost it.
    */
   hasTaken({ disks, origin, vm }: Grant): boolean {
     const copy = this.#ports.copies.of(vm)
@@ -215,14 +218,15 @@ export class Standby {
     if (!hasImages(disks, imagesOf(copy.point.disks))) return false
     const generation = generationOf(this.#ports.site.state)
     if (bar?.takes === copy.id) return bar.generation !== generation
-    // A restored data folder may have lost the record of the takeover too. Disks made from the images would lack every
-    // write that the copy has received.
+    // The synchronous copy is also used if the takeover's record is missing after a recovery, because a restored data
+    // folder may have lost that record too. Disks made from the images would lack every write that the copy has
+    // received.
     return generation > 0 && this.#noteOf(vm) === undefined
   }
 
   /**
-   * Turns the copy into the VM's disks after a takeover. The takeover's local record is required, because without it
-   * the copy may be an older copy from a backup.
+   * Turns this standby's synchronous copy into the VM's disks after a takeover. The takeover's local record is
+   * required, because without it the copy may be an older copy from a backup.
    */
   promote(grant: Grant, done: Done<void>): void {
     const { copies } = this.#ports
@@ -237,7 +241,10 @@ export class Standby {
     this.#ports.unpack(copy.point, (read) => (read.ok ? copies.promote(vm, read.value, done) : done(read)))
   }
 
-  /** Starts the periodic check of the copies. The timer stops itself on a host without copies. */
+  /**
+   * Starts the periodic check of the synchronous copies on this standby. The timer stops itself on a host without
+   * copies.
+   */
   #watch(): void {
     if (this.#isLooking) return
     this.#isLooking = true
@@ -290,8 +297,8 @@ export class Standby {
     const generation = generationOf(site.state)
     const note = this.#notes.of(vm) ?? { vm, epoch, incarnation, generation, index: site.appliedIndex }
     const before = this.#notes.of(vm)?.bar
-    // This standby's promise not to take the VM under its lease is carried over, so that a failed forced takeover
-    // cannot turn into an automatic takeover. The VM's host may have continued without the copy.
+    // This standby's promise not to take the VM over when its lease ends is carried over, so that a failed forced
+    // takeover cannot turn into an automatic takeover. The VM's host may have continued without the synchronous copy.
     const isWaived =
       isBarred(before, { epoch, n }) && (before?.takes === undefined || before.isWaived === true)
     const bar = { epoch, n, generation, takes: copy.id, ...(isWaived && { isWaived }) }
@@ -342,7 +349,10 @@ export class Standby {
     })
   }
 
-  /** Closes a copy from before the data folder was replaced. Once its writes fail, the VM's host makes a new copy. */
+  /**
+   * Closes a VM's synchronous copy that dates from before the data folder was replaced. Once its writes fail, the VM's
+   * host makes a new copy.
+   */
   #close(vm: VmId): void {
     const { copies } = this.#ports
     if (copies.of(vm) !== undefined) this.#work.run(vm, (end) => copies.close(vm, end))

@@ -53,8 +53,8 @@ function hasMissedChange(site: SiteState, { copy, force, record }: Take): boolea
 }
 
 /**
- * Returns the VM's present spec with the disks that the copy has. The other hardware is not rolled back: a copy
- * outlasts restarts, so its point may be much older than its data.
+ * Returns the VM's present spec with the disks that its synchronous copy has. The other hardware is not rolled back: a
+ * copy outlasts restarts, so the recovery point from which it was made may be much older than its data.
  */
 function withDisksOfCopy({ copy, record }: Take): string {
   const { removedDisks: removed = [], ...present } = specOf(record)

@@ -36,8 +36,8 @@ export function tpmFollower({ clock, copies, rpc, site }: Ports): () => void {
   let dueMs = 0
 
   /**
-   * Returns the host to poll for a copy's TPM state. A copy that is behind is not updated, so that its TPM state
-   * matches its disks.
+   * Returns the host to poll for the TPM state of a VM's standby copy. A copy whose disks are behind is not updated, so
+   * that its TPM state matches its disks.
    */
   const hostOf = (vm: VmId, copy: string): PeerId | undefined => {
     const record = site.state.vms[vm]

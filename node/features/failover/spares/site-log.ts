@@ -1,6 +1,6 @@
 /**
- * Handles the requests about a spare on a peer that has the site's log or a copy of it. The peer reports what the dead
- * host had, and recovers that log.
+ * Handles the requests about replacing a dead host with a spare host, on a peer that has the site's log or a copy of
+ * it. The peer reports what the dead host had, and recovers that log.
  */
 import { refuse } from '../../../../protocols/outcome.ts'
 import { votersOf } from '../../../../protocols/raft/configuration.ts'

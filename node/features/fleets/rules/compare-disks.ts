@@ -50,7 +50,8 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   // the target.
   const hasFailed =
     head.failed !== undefined && [head.target?.revision, revision?.number].includes(head.failed.revision)
-  // Disks that may never have passed their checks must not become the rollback target of a candidate revision.
+  // The VM is rolled back if its disks may never have passed their checks, because they must not become the rollback
+  // target of a candidate revision.
   const isUntried = head.target?.isProven === false && (!revision?.number || revision.number > has.revision)
   if (mayReturn && (hasFailed || isUntried)) {
     const before = { had: has, spec: writeSpec(was), disks, renewal: '' }
@@ -61,8 +62,9 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
 }
 
 /**
- * Returns whether the VM's new disks match the member's revision. Revision numbers alone do not decide, because a
- * revision may leave disks and hardware unchanged. Recovery points made by older releases record no revision.
+ * Returns whether the VM's new disks match the fleet revision that is recorded for the VM. Revision numbers alone do
+ * not decide, because a revision may leave disks and hardware unchanged. Recovery points made by older releases record
+ * no revision.
  */
 function isOfRevision({ before, has }: Member, was: VmSpec, own: VmSpec, revision?: DiskRevision): boolean {
   return (
@@ -73,8 +75,8 @@ function isOfRevision({ before, has }: Member, was: VmSpec, own: VmSpec, revisio
 }
 
 /**
- * Returns the member with `has` set to the revision and disks that the VM actually has. The effects of the restore or
- * failover thus do not count as local changes.
+ * Returns the fleet's record of a VM (`member`) with `has` set to the revision and disks that the VM actually has. The
+ * effects of a restore or failover thus do not count as local changes.
  */
 function withActualRevision(member: Member, was: VmSpec, own: VmSpec, revision: DiskRevision): Member {
   const { before, has } = member

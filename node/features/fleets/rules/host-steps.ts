@@ -57,7 +57,7 @@ export function hostStepOf(facts: Facts, hosts: readonly SeenHost[]): HostStep {
   const { failed, isHeld, target } = facts.head
   if (isHeld) return { state: 'held' }
   if (facts.wanted !== 0) return step
-  // The order to roll back is passed on, whatever state the site reports.
+  // The order for a host to roll back is passed on, whatever state the site reports.
   const order = step.order?.kind === 'begin' && { order: step.order }
   if (failed !== undefined && failed.revision === target?.revision)
     return { state: 'failed', why: failed.why, ...order }

@@ -28,7 +28,7 @@ export type HostTerms = Pick<
 
 export type RenderedHost = z.output<ReturnType<typeof hostRenderer>>
 
-/** The configuration is stored in the log of each site, so it has to be small. */
+/** The host configuration in a fleet's revision is stored in the log of each site, so it has to be small. */
 const CONFIG_LENGTH_MAX = 8_192
 const TYPES = z.object({ host: z.object({ config: fileSchema }) })
 

@@ -72,7 +72,7 @@ function inheritedMacs(member: Known, { nics }: VmSpec): (string | undefined)[] 
 }
 
 export type Merged = {
-  /** The merged spec, without its user data. */
+  /** The new revision's spec merged with the VM's local changes, without its user data. */
   readonly spec: VmSpec
   readonly base: VmSpec
   readonly noted: string
@@ -142,8 +142,9 @@ export function merged(
 }
 
 /**
- * Returns the spec from before an update, for a rollback. A key that the site has since set to the revision's value
- * does not differ from the base, but it keeps that value like any other local change.
+ * Returns a VM's spec from before a fleet's update, for a rollback. A key that the site has since set to the revision's
+ * value does not differ from the base spec, which the fleet's files alone would give, but it keeps that value like any
+ * other local change.
  */
 export function specBefore(member: Known, own: VmSpec, before: NonNullable<Member['before']>): VmSpec {
   const present = localChanges(member, own).map(({ key }) => key)

@@ -241,7 +241,8 @@ export function planRollback(site: SiteState, placed: Placed, id: string): Outco
   const outcome = merged(member, own, { ...old, disks: discs }, replace, [])
   if (!outcome.ok) return outcome
   const { spec } = outcome.value
-  // Other VMs may have taken the CPUs or memory that the revision freed. The VM then keeps the smaller size.
+  // Other VMs may have taken the CPUs or memory that the fleet's revision freed. The rollback then leaves the VM at the
+  // smaller size.
   const smaller = whyNoFit(site, { ...vm, spec: writeSpec(spec) }) && {
     cpus: Math.min(spec.cpus, own.cpus),
     memoryMiB: Math.min(spec.memoryMiB, own.memoryMiB),
@@ -353,7 +354,7 @@ function specFrom(
     return attached({ ...disk, ...(source && { source }) }, { image: () => source ?? GAP, volume })
   })
   const { cpuModel = like?.cpuModel ?? BASE_MODEL, machine = like?.machine, ...rest } = spec
-  // A stored spec leaves out the key `machine` for layout 1.
+  // A stored spec leaves out the key `machine` for version 1 of the virtual hardware's layout.
   return { ...rest, name: nameOf(spec.name, index), cpuModel, disks, ...((machine ?? 1) > 1 && { machine }) }
 }
 

@@ -19,8 +19,8 @@ import {
 import { placedIn } from '../../../state/fleet-vms.ts'
 
 /**
- * Returns the next log entry of an order, or `undefined` when the order is complete. `isFirst` is true if the order has
- * produced no entry yet.
+ * Returns the next log entry of an operator's order to a fleet at one site, or `undefined` when the order is complete.
+ * `isFirst` is true if the order has produced no entry yet.
  */
 export type Order = (
   site: SiteState,

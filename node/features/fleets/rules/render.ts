@@ -126,7 +126,10 @@ export function withDefaults(defaults: unknown, cells: Values): Values {
   ]) as Values
 }
 
-/** Returns a schema that renders a template for one row. The schema ignores the key `sites`. */
+/**
+ * Returns a schema that renders a fleet's template for one row of its table of sites. The schema ignores the key
+ * `sites`.
+ */
 export const renderer = (cells: Values): z.ZodType<Rendered> =>
   withCells(cells, fleetKeys).transform((keys, context) => completed(keys, cells, refuser(context)))
 
@@ -177,8 +180,8 @@ function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
     for (const key of ['address', 'address6', 'mac'] as const)
       if (count.max > 1 && card[key] !== undefined)
         refuse(['vm', 'nics', at, key], `${count.max} VMs cannot share it: leave it out, or set count to 1`)
-  // The kernel takes the last slot, because a template's disks get slots by position and a later revision may add
-  // disks.
+  // The guest's kernel takes the last disk slot, because a template's disks get slots by position and a later revision
+  // of the fleet may add disks.
   return { ...keys, spec: withKernel(spec.value, { slot: DISKS_MAX - 1 }), timeZone }
 }
 
@@ -190,7 +193,7 @@ type Scope = {
   readonly refuse: Refuse
 }
 
-/** The keys that refuse placeholders. A rule applies if both the key and its text match. */
+/** The keys of a fleet's template that refuse placeholders. A rule applies if both the key and its text match. */
 const FIXED: readonly (readonly [key: RegExp, text: RegExp, why: string])[] = [
   [
     /^(fleet|project|defaults|escrow|update\.(waves|maxFailed))\b|\.\d+\.replace$/,

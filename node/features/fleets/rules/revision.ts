@@ -37,7 +37,7 @@ export type Revision = {
   readonly template: Readonly<Record<string, unknown>>
   /** The images, keyed by the names that the template uses for them. */
   readonly images: Readonly<Record<string, FleetImage>>
-  /** The rows of the table, keyed by site name. */
+  /** The rows of the fleet's table of sites, keyed by site name. */
   readonly sites: Readonly<Record<string, SiteRow>>
   /** The sites that must stop their VMs. Later revisions repeat these sites, in case one of them is offline. */
   readonly pruned: Readonly<Record<string, Pick<SiteRow, 'wave'>>>
@@ -69,7 +69,7 @@ export type RenderedRevision = {
   readonly images: readonly FleetImage[]
   /** The slots of the system disks, which an update replaces. */
   readonly replace: readonly number[]
-  /** The keys that cannot be changed at the site, named as in a stored spec. */
+  /** The keys of the VM's spec that the fleet forbids changing at the site, named as in a stored spec. */
   readonly locked: readonly string[]
   /**
    * The number of VMs that should run. Outside `hours` it is `min`. Within `hours` the load decides if `cpu` is set,

@@ -57,7 +57,10 @@ export type Trial = {
    */
   readonly renewed?: string | undefined
   readonly saved?: DiskState | undefined
-  /** The id of the renewal whose images the VM's host has failed to download. */
+  /**
+   * The id of the renewal (the VM's restart with new disks or hardware) whose images the VM's host has failed to
+   * download.
+   */
   readonly unfetched?: string | undefined
 }
 
@@ -66,7 +69,7 @@ export type Facts = {
   readonly siteName: string
   readonly time: () => WallTime
   readonly newId: () => string
-  /** Whether the mesh offers a revision other than the site's target. */
+  /** Whether the mesh offers a revision of the fleet other than the site's target revision. */
   readonly isOutdated: boolean
   /** Whether the mesh's leader has just confirmed that this site may begin its target revision. */
   readonly isConfirmed: boolean
@@ -103,8 +106,9 @@ type Scene = {
 }
 
 /**
- * Returns the interval at which the time of failing checks is committed. A new leader loses at most this much of that
- * time. Each commit costs a log entry, which also goes to the log copies at other sites.
+ * Returns the interval at which the site's leader commits how long the health checks of a fleet's VM have been failing.
+ * A new leader loses at most this much of that time. Each commit costs a log entry, which also goes to the log copies
+ * at other sites.
  */
 const trialStepMs = (deadlineMs: number): number => Math.max(5_000, deadlineMs / 60)
 
@@ -254,7 +258,7 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
   const same = counted.find((each) => !isBehind(each) && each.member.has.revision !== target.revision)
   if (same !== undefined) return { state: 'updating', step: commit(relabelled(same.member, target)) }
   if (all.some(isDown)) return { state: 'updating' }
-  // Running VMs are updated first, because only a running VM can reveal a fault of the revision.
+  // Running VMs are updated first, because only a running VM can reveal a fault of the fleet's revision.
   const behind = counted.filter(isBehind)
   const next = behind.find(isToRun) ?? behind[0]
   const work = next === undefined ? creating(scene, target) : updating(scene, target, next)

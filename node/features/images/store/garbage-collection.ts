@@ -18,11 +18,11 @@ type Options = {
    * in storage/images/chunk-store.ts).
    */
   readonly renew?: boolean
-  /** Whether this collection ends with CANCELLED when another collection is queued. */
+  /** Whether this garbage collection of chunks ends with CANCELLED when another collection is queued. */
   readonly yields?: boolean
   /**
-   * Makes the collection a dry run, which counts what would be deleted if these images and unfinished imports did not
-   * exist.
+   * Makes the garbage collection a dry run, which counts what would be deleted if these images and unfinished imports
+   * did not exist.
    */
   readonly dryRunWithout?: ReadonlySet<string>
 }

@@ -32,7 +32,7 @@ type Ports = {
 }
 
 type Deletion = {
-  /** Whether to delete the copy even if no other peer is known to hold the same data. */
+  /** Whether to delete the disks that a VM has left on this host even if no other peer is known to hold the same data. */
   readonly force?: boolean
   /** Whether to only check that the copy could be deleted. */
   readonly dryRun?: boolean
@@ -43,7 +43,7 @@ export class KeptCopies {
   readonly #runner: Runner
   readonly #facts: RetentionFacts
   readonly #remoteCopies: RemoteCopies
-  /** The measured size of each kept copy, keyed by its name. */
+  /** The measured size of each kept copy (the disks of a VM that has moved away), keyed by its name. */
   readonly #bytes = new Map<string, number>()
   #measuring = false
 
@@ -55,8 +55,8 @@ export class KeptCopies {
   }
 
   /**
-   * Returns the total size of the kept copies. A new copy counts as 0 until it is measured, and this call starts the
-   * measurement.
+   * Returns the total size of the kept copies, the disks of VMs that have moved away. A new copy counts as 0 until it
+   * is measured, and this call starts the measurement.
    */
   bytes(): number {
     const names = this.#ports.disks.keptCopies().map(({ name }) => name)
@@ -64,7 +64,10 @@ export class KeptCopies {
     return names.reduce((sum, name) => sum + (this.#bytes.get(name) ?? 0), 0)
   }
 
-  /** Measures all kept copies, because the size of a copy changes when another copy with the same base is deleted. */
+  /**
+   * Measures all kept copies (disks of VMs that have moved away), because the size of a copy changes when another copy
+   * with the same base file is deleted.
+   */
   *#measure(): Routine {
     const { disks } = this.#ports
     const names = disks.keptCopies().map(({ name }) => name)
@@ -77,7 +80,10 @@ export class KeptCopies {
     this.#measuring = false
   }
 
-  /** Returns all kept copies, the oldest first, each with a peer that holds the same data. */
+  /**
+   * Returns all kept copies (the disks of VMs that have moved away), the oldest first, each with a peer that holds the
+   * same data.
+   */
   *list(): Routine<KeptView[]> {
     const { kept, remote } = yield* this.#survey()
     return kept.map((copy) => this.#viewOf(copy, remote))
@@ -95,8 +101,8 @@ export class KeptCopies {
   }
 
   /**
-   * Returns the kept copies that can be deleted, the oldest first, and the most space that deleting all of them would
-   * free.
+   * Returns the kept copies (the disks of VMs that have moved away) that can be deleted, the oldest first, and the most
+   * space that deleting all of them would free.
    */
   *findDeletable(): Routine<{ copies: readonly KeptCopy[]; bytes: number }> {
     const { kept, remote } = yield* this.#survey()
@@ -104,7 +110,7 @@ export class KeptCopies {
     const diskBytes = copies.reduce((sum, { name }) => sum + (this.#bytes.get(name) ?? 0), 0)
     const references = this.#facts.references()
     const isOwn = ({ kind, name }: Owner): boolean => kind === 'kept' && copies.some(({ vm }) => vm === name)
-    // The chunks of images to which only these copies refer are freed as well.
+    // The chunks of images to which only these kept copies (disks of VMs that have moved away) refer are freed as well.
     const images = [...new Set(copies.flatMap(imagesOfCopy))].filter((image) =>
       references.get(image)?.every(isOwn),
     )

@@ -22,7 +22,10 @@ const MEASURED_BYTES_MIN = SPEED_TEST_BYTES
  * at once says little about each link.
  */
 const SHARE_MIN = 0.9
-/** The time for which a measurement stays valid. Bandwidth caps and other traffic on a link change with the time of day. */
+/**
+ * The time for which a measurement of a link's speed stays valid. Bandwidth limits and other traffic on a link change
+ * with the time of day.
+ */
 const KNOWN_MS = 60 * 60_000
 
 export class LinkSpeeds {

@@ -10,7 +10,7 @@ import type { Store } from '../../../../storage/store.ts'
 
 export class Pins {
   readonly #store: Store
-  /** The pins that are on disk. */
+  /** The records of the images that an operator has pinned on this peer, as far as they are written to disk. */
   readonly #pins: Map<ImageId, Pin>
   readonly #writing = new Set<Pin>()
 

@@ -84,7 +84,10 @@ export class Publications {
     }
   }
 
-  /** Resumes the recorded publications. They are served before the peer is ready, so this class has its own timers. */
+  /**
+   * Resumes serving the published images to BitTorrent clients. They are served before the peer is ready, so this class
+   * has its own timers.
+   */
   start(): void {
     for (const each of this.#all.values()) {
       this.#uses.set(each.infoHash, this.#use(each.image))
@@ -153,7 +156,8 @@ export class Publications {
     const { gateway, store } = this.#ports
     const own = [...this.#all.values()].filter((each) => each.image === image)
     for (const { infoHash } of own) {
-      // The record is deleted first, so that the image is not served again after a crash.
+      // The publication's record is deleted first, so that the image is not served to BitTorrent clients again after a
+      // crash.
       yield* waitFor((done) => store.write([{ kind: 'del', key: key('publication', infoHash) }], true, done))
       for (const each of [this.#all, this.#paused, this.#uploadedBytes]) each.delete(infoHash)
       this.#uses.get(infoHash)?.release()

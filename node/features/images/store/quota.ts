@@ -39,7 +39,10 @@ export const isFull = ({ code }: Failure): boolean => code === 'QUOTA' || code =
 type Watch = Reservation & {
   /** Stops the transfer if the space has run out. Call it whenever data arrives. */
   check(): void
-  /** Reserves space, once the size is known. Later calls only update the size that a refusal names. */
+  /**
+   * Reserves disk space, once the image's size is known. Later calls only update the size that is reported if the
+   * transfer is refused for lack of space.
+   */
   expects(contentBytes: number): void
   /**
    * Calls `then` after a reservation in progress has ended. A transfer that fails on a full disk waits for it, because
@@ -154,7 +157,8 @@ export class StorageQuota {
 
   *#deleteKeptCopies(neededBytes: number): Routine {
     const deletable = yield* this.#keptCopies.findDeletable()
-    // No kept copy is deleted if all deletable copies together would free too little.
+    // No kept copy (the disks of a VM that has left this host) is deleted if all deletable copies together would free
+    // too little.
     if (this.#freeBytes() + deletable.bytes < neededBytes) return
     for (const copy of deletable.copies) {
       if (this.#freeBytes() >= neededBytes) return

@@ -27,7 +27,7 @@ export type RetentionFacts = {
   references(): Owners
   /** Returns the images whose last copy must not be deleted. */
   mustSurvive(): ReadonlySet<ImageId>
-  /** Returns why some references may not be known yet, or `undefined` if all are known. */
+  /** Returns why some references to this peer's images may not be known yet, or `undefined` if all are known. */
   whyUnknown(): string | undefined
   /** Returns the peers that may hold an image, the most likely first. */
   otherPeers(): readonly PeerId[]
@@ -36,8 +36,8 @@ export type RetentionFacts = {
 }
 
 /**
- * The holder of a reference. `name` names the fleet, the volume or the VM. It is the VM's id if this host knows no name
- * for the VM.
+ * The holder of a reference to an image. `name` names the fleet, the volume or the VM. It is the VM's id if this host
+ * knows no name for the VM.
  */
 export type Owner =
   | { readonly kind: 'vm' | 'move' | 'kept' | 'point' | 'fleet' | 'volume'; readonly name: string }
@@ -118,7 +118,7 @@ const WORDS = {
   use: 'in use',
 } as const
 
-/** Describes the owner of a reference in words for an operator. */
+/** Describes the owner of a reference to an image, such as a VM or a move, in words for an operator. */
 export const describeOwner = ({ kind, name }: Owner): string =>
   name === undefined ? WORDS[kind] : `${WORDS[kind]} ${name}`
 

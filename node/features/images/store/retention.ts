@@ -82,7 +82,7 @@ type Sources = {
   readonly pointsWith: (image: ImageId) => readonly string[]
   /** Returns all recovery points that this peer holds, the oldest first for each VM. */
   readonly points: () => readonly Point[]
-  /** Returns the images that the VM's disks, or its copy on this host, do not need any more. */
+  /** Returns the images that the VM's disks, or its synchronous copy on this host, do not need any more. */
   readonly outgrown: (vm: VmId) => readonly ImageId[]
   readonly imagesOfVms: (isWanted: (vm: VmId) => boolean) => Iterable<ImageId>
 }
@@ -244,7 +244,7 @@ export class Retention {
     this.#owners.push(owner)
   }
 
-  /** Returns the owners of each image on this peer. */
+  /** Returns the owners of each image on this peer: the VMs, fleets, volumes and other items that refer to it. */
   references(): Owners {
     return ownersByImage(this.#allReferences(), this.#sources().pointUsers)
   }
@@ -312,9 +312,9 @@ export class Retention {
   }
 
   /**
-   * Returns the peers to ask for a copy of an image: first the hosts to which VMs with kept copies have moved, then the
-   * peers of this site. Other sites with limited rights are left out, because the rest of the mesh could not download
-   * an image from them.
+   * Returns the peers to ask for a copy of an image: first the new hosts of VMs that have moved away and left their
+   * disks here, then the peers of this site. Other sites with limited rights are left out, because the rest of the mesh
+   * could not download an image from them.
    */
   #otherPeers(): PeerId[] {
     const { agreement, self, site } = this.#sources()

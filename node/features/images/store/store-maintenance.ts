@@ -118,7 +118,10 @@ export class StoreMaintenance {
     if (isDue) yield* this.#collect(isDaily)
   }
 
-  /** Reads the next part of the store, unless the next pass is not due yet. Returns whether a pass has ended. */
+  /**
+   * Scrubs the next part of the chunk store, unless the next pass over the whole store is not due yet. Returns whether
+   * a pass has ended.
+   */
   *#scrub(): Routine<boolean> {
     const { chunks, clock } = this.#ports
     const nowMs = clock.nowMs()

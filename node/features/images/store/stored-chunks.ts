@@ -40,8 +40,8 @@ export function* countMissingChunks(
 }
 
 /**
- * Runs code that reads stored data without a port, such as the hashes of a manifest. Any exception is treated as a
- * failure, not as a bug.
+ * Runs code that reads stored data directly and not through a storage interface, such as the hashes of a manifest. Any
+ * exception is treated as a failure, not as a bug.
  */
 export function readOrRefuse<T>(read: () => T): T {
   try {

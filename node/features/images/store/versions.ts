@@ -17,5 +17,5 @@ export const allVersions = (images: SiteState['images']): SiteImage[] =>
 
 export const isOlder = (name: string): boolean => name.includes('~')
 
-/** Returns the name of a version without its `~N` suffix. */
+/** Returns the name of an image version without its `~N` suffix. */
 export const nameOf = (version: string): string => version.split('~')[0] ?? ''

@@ -47,8 +47,8 @@ export const EVENT_LIST = {
       vm?.ok === true ? { ...params, vm: vm.value.id } : params,
       ofPeer,
     )
-    // Both lists are merged by event id, because the local copy of a journal may lack events that the journal's own
-    // peer has reported.
+    // The events from other peers and from the local journals are merged by event id, because the local copy of a
+    // journal may lack events that the journal's own peer has reported.
     const once = new Map([...others, ...own].map((event) => [event.id, event]))
     return [...once.values()]
       .toSorted((a, b) => compareDates(Date.parse(a.at), Date.parse(b.at), nowMs))
@@ -132,8 +132,8 @@ function aboutVm(context: Context, typed: string): (event: Pick<PeerEvent, 'entr
       )
     const isMove = code === 'move-phase' || code === 'move-attempt-failed' || params['kind'] === 'move'
     const isNamed = isMove ? params['name'] === name : code === 'peer-request' && subject === name
-    // These events carry only a VM name. If the event's site has another VM of that name, the event is about that other
-    // VM.
+    // Events about moves and peers' requests carry only a VM name. If the event's site has another VM of that name, the
+    // event is about that other VM.
     return (
       isNamed && !namesakes.some(({ siteId }) => siteId === context.agreement.mesh.state.peers[peer]?.site)
     )

@@ -29,8 +29,8 @@ import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
 import { advise } from './advice.ts'
 
 /**
- * The age of its last report from which a reachable site counts as leaderless. A site without a leader publishes no
- * digest, unless another of its peers publishes in the leader's place.
+ * A reachable site counts as leaderless once its last report (its digest) is this old. A site without a leader
+ * publishes no digest, unless another of its peers publishes in the leader's place.
  */
 const UNREPORTED_MS = 60_000
 

@@ -192,7 +192,8 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
       next: vmCommand('failover', [vm], '--force'),
       does: 'run it from its copy, if the disks are lost',
     }
-  // Repairing the host is advised first, because it restores nothing into a disks folder that it does not recognize.
+  // Repairing the host is advised before a restore, because a host restores nothing into a disks folder that it does
+  // not recognize.
   const ofHost = forHostDisks(vm, known)
   if (ofHost !== undefined) return ofHost
   if (vm.lacksDisks?.hasPoint || vm.safeAt)
@@ -230,8 +231,8 @@ export function forStranded(vm: VmView, known: Known, lifted: Remedy | undefined
 }
 
 /**
- * Advises deleting a VM whose twin, such as a fork, is running, because the VM cannot be brought back while its twin
- * runs.
+ * Advises deleting a VM whose twin (the same machine under another VM id, such as its replacement after a failover) is
+ * running, because the VM cannot be brought back while its twin runs.
  */
 function forReplaced(vm: VmView, { vms }: Known): Remedy | undefined {
   const twin = runningTwinOf(vm, vms)

@@ -5,8 +5,8 @@ import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 export type BridgeMap = Readonly<Record<string, string>>
 
 /**
- * Returns the spec with its bridges renamed, or the unchanged text if no NIC uses a mapped bridge. The source keeps its
- * own spec until the destination has taken the VM.
+ * Returns the spec with its bridges renamed, or the unchanged text if no NIC uses a mapped bridge. The move's source
+ * keeps its own spec until the log has given the VM to the destination.
  */
 export function withBridges(stored: { readonly spec: string }, map: BridgeMap = {}): string {
   const spec = specOf(stored)

@@ -18,8 +18,8 @@ import { nameOfCheck } from '../../../vm/check-text.ts'
 import { type Dependencies, nameOf } from './outcome.ts'
 
 /**
- * The delay before the first check. Another site records the VM a moment after its host has confirmed the move, and
- * until then a check finds no VM.
+ * The delay before the first check of a guest after a move with `--check`. Another site records the VM a moment after
+ * its host has confirmed the move, and until then a check finds no VM.
  */
 const ARRIVAL_MS = 1_000
 /** The pause between two rounds of checks. */

@@ -18,10 +18,11 @@ export function printWindow({ from, until }: Window, zone: Zone, atMs: number): 
   return `${printMinute(from)}-${printMinute(until)} UTC${offset}`
 }
 
-/** Returns the time at which the window opens next. */
+/** Returns the time at which the daily window for a move's cutover opens next. */
 export function opensAtMs({ from }: Window, zone: Zone, nowMs: number): number {
   const atMs = nowMs - (nowMs % MINUTE_MS) + modulo(from - zone(nowMs).minute, DAY) * MINUTE_MS
-  // Summer time may begin or end before the window opens.
+  // The time is corrected by any change of the zone's UTC offset, because summer time may begin or end before the
+  // window opens.
   return atMs - (offsetOf(zone, atMs) - offsetOf(zone, nowMs)) * MINUTE_MS
 }
 

@@ -37,8 +37,8 @@ type Departure = {
 }
 
 /**
- * The loop that reports to the site's Raft group the VMs of this host that no log lists. It is always due, because no
- * notification announces a new grant or promise.
+ * The loop that reports to the site's Raft group the VMs of this host that no log lists. It is always due, because
+ * there is no notification when this host records that it may run a VM (a grant) or will not run it again (a promise).
  */
 export const UNKNOWN_VMS: Loop<{ moves: { departures: Departures } }> = {
   name: 'unknown-vms',
@@ -58,14 +58,18 @@ export class Departures {
     this.#deps = deps
   }
 
-  /** Returns whether a VM that was taken must stay on this host, because its new host has not confirmed the move yet. */
+  /**
+   * Returns whether the disks and records of a VM that another host has taken over must stay on this host, because that
+   * host has not confirmed the move yet.
+   */
   isUnconfirmed(vm: VmId): boolean {
     const departure = this.#departureOf(vm)
     return departure !== undefined && !this.#confirmed.has(departure.m) && this.#isNewest(departure)
   }
 
   receive(from: PeerId, message: Message): void {
-    // A start failure confirms the move too, because a host stores the VM's grant before it starts the guest.
+    // A start failure confirms the move too, because the new host stores its grant (its right to run the VM) before it
+    // starts the guest.
     const isFailing = message.kind === 'progress' && message.startFailure !== undefined
     if ((message.kind !== 'running' && !isFailing) || this.#confirmed.has(message.m)) return
     const { vms } = this.#deps
@@ -86,8 +90,9 @@ export class Departures {
   }
 
   /**
-   * Returns the grant, promise and destination of a VM that is promised to a move. A promise written by the first
-   * release names no destination, so its VM leaves without a confirmation.
+   * For a VM that this host has promised to give up in a move, returns its grant (its permission to run here), that
+   * promise and the destination. A promise written by the first release names no destination, so its VM leaves without
+   * a confirmation.
    */
   #departureOf(vm: VmId): Departure | undefined {
     const { vms } = this.#deps
@@ -99,8 +104,8 @@ export class Departures {
   }
 
   /**
-   * Returns whether this move's `take` is the VM's latest event in the logs. A later move or a deletion proves that the
-   * new host had the VM.
+   * Returns whether this move's `take` entry, which gave the VM to its new host, is the VM's latest event in the logs.
+   * A later move or a deletion proves that the new host had the VM.
    */
   #isNewest({ grant: { vm }, m, to }: Departure): boolean {
     const { agreement, site } = this.#deps
@@ -122,14 +127,17 @@ export class Departures {
     const { rest } = vms.moving.noteOf(vm, m) ?? {}
     const terms = { m, vm, scope, from: site, epoch, images, generation } as const
     const offer = { ...recordOf(grant), ...terms, ...(rest && { rest }) }
-    // A live move repeats its `hand-over`. After an `offer`, a host that has not seen the take would make disks from
-    // the images, which lack the writes that came with the guest's memory.
+    // A live move repeats its `hand-over` message. After an `offer`, a host that has not seen the `take` entry, which
+    // commits the move, would make disks from the images, which lack the writes that came with the guest's memory.
     const message: Message =
       attempt === undefined ? { kind: 'offer', ...offer } : { kind: 'hand-over', attempt, ...offer }
     transport.send(to.host, PROTOCOL, moveMessage.encode(message))
   }
 
-  /** Returns whether a VM of this host is missing from all logs, both at this site and at any other home. */
+  /**
+   * Returns whether a VM of this host is missing from all Raft logs, so that it belongs neither to this site nor to any
+   * other site.
+   */
   #isUnknown({ vm, epoch }: Grant): boolean {
     const { agreement, whyUnconfirmed, vms } = this.#deps
     const { appliedIndex, state } = agreement.site

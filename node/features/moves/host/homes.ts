@@ -129,9 +129,9 @@ export class Homes {
     // carries `home`.
     const m = move?.m ?? agreement.mesh.state.moves[id]?.m ?? ulidOfVm(id)
     const left = { kind: 'vm-left', m, vm: id, ...(isSupported && { home: home.epoch }) } as const
-    // `spec` tells which volumes have left. A move takes every volume along, and a recovery takes the volumes of its
-    // recovery point. No volume is known to have left once the mesh has forgotten the recovery, or has a cancelled move
-    // in its place.
+    // `spec` tells which volumes have left this site with the VM. A move takes every volume along, and a recovery of
+    // the VM takes the volumes of its recovery point. No volume is known to have left once the mesh's log has forgotten
+    // the recovery, or has a cancelled move in its place.
     const isMoved = move !== undefined && home.unsafe !== true
     const spec = isMoved
       ? undefined
@@ -149,8 +149,8 @@ export class Homes {
    */
   #forwardCommand({ id, name, kill, move, wanted, wantedMs: atMs = 0 }: SiteVm): boolean {
     const { agreement, events } = this.#deps
-    // A command with the same time as the move's start is forwarded. Their order is unknown, and forwarding a command
-    // needlessly changes nothing.
+    // A start or stop command with the same time as the move's start is forwarded to the mesh's log. Their order is
+    // unknown, and forwarding a command needlessly changes nothing.
     if (move?.markedMs === undefined || atMs < move.markedMs) return false
     const { m } = move
     const isForwarded = agreement.mesh.state.moves[id]?.wish?.m === m || this.#undeliverable.has(m)
@@ -192,8 +192,8 @@ export class Homes {
   }
 
   /**
-   * Adopts the VMs that a forced cancel gave back to this site after the site's log had dropped them. Without a record,
-   * no command reaches such a VM.
+   * Adopts the VMs that the forced cancellation of a move gave back to this site after the site's log had dropped them.
+   * Without a record in that log, no command reaches such a VM.
    */
   #adoptReturned(): void {
     const { agreement, self, site, vms } = this.#deps

@@ -47,7 +47,10 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'RATE_LIMITED',
   'VOLUME_REFUSED',
 ])
-/** The failures with which the log answers a `take` when the move has already ended. */
+/**
+ * The failures with which the log answers the destination's proposal to take the VM over when the move has already
+ * ended.
+ */
 const ENDED: ReadonlySet<Failure['code']> = new Set(['MOVE_CANCELLED', 'NOT_GRANTED', 'NOT_FOUND'])
 /** The phases in which this host can still refuse the move, so that the VM keeps running at the source. */
 const CHECKED: ReadonlySet<Destination['phase']> = new Set(['seeding', 'seeded', 'readying', 'preparing'])
@@ -89,7 +92,7 @@ export class Inbound {
     this.#source = source
     this.#scope = deps.agreement.mesh.state.peers[source]?.site === deps.site ? 'site' : 'mesh'
     this.destination = startDestination(message, Math.floor(deps.clock.wallMs()))
-    // This peer may have taken the VM before it was restarted.
+    // The log may have given the moving VM to this peer before the peer was restarted.
     if (outcomeOf(deps, message.vm, message.m) === 'taken') this.destination.phase = 'taken'
   }
 
@@ -174,8 +177,8 @@ export class Inbound {
   }
 
   /**
-   * Returns why this host cannot run the VM. It is checked before the first byte is fetched and before the take,
-   * because a later failure would leave the guest off.
+   * Returns why this host cannot run the VM. It is checked before the first byte is fetched and before this host takes
+   * ownership of the VM, because a later failure would leave the guest off.
    */
   #refusal(): Failure | undefined {
     const { agreement, rpc } = this.#deps
@@ -240,7 +243,8 @@ export class Inbound {
       case 'prepare':
         return this.#runPreparation(this.#prepare(effect.offer))
       case 'ready':
-        // The group is prepared for a quick commit, because the guest is paused until the `take` is committed.
+        // The Raft group is prepared for a quick commit, because the guest is paused until the `take` entry, which
+        // gives the VM to this host, is committed.
         this.#deps.agreement[effect.offer.scope].prepare()
         return this.#runPreparation(this.#ready(effect.offer))
       case 'take':
@@ -386,8 +390,8 @@ export class Inbound {
     this.#proposals.run('take', (done) => {
       const settle: Done<unknown> = (outcome) => {
         done()
-        // The answer to the proposed `take` entry is used only to learn that the move has ended. The grant to run the
-        // VM is made from this host's own copy of the log.
+        // The answer to the proposed `take` entry, which makes this host the VM's owner, is used only to learn that the
+        // move has ended. The right to run the VM is derived from this host's own copy of the log.
         if (!outcome.ok && ENDED.has(outcome.failure.code))
           this.feed({ kind: 'outcome', outcome: 'cancelled' })
         this.update()
@@ -398,9 +402,10 @@ export class Inbound {
   }
 
   /**
-   * Returns whether this host may have taken the VM already, in a generation whose log is lost, or before its data
-   * folder was replaced. The VM's disks on this host would then be newer than the offer. The doubt ends once the group
-   * has all grants and promises of this host, because its log then shows such a take.
+   * Returns whether this host may have taken ownership of the VM already, in a generation whose log is lost, or before
+   * its data folder was replaced. The VM's disks on this host would then be newer than those that the source offers.
+   * The doubt ends once the Raft group knows which VMs this host may run (its grants) and has given up (its promises),
+   * because the log then shows such a change of owner.
    */
   #mayHaveTaken(): boolean {
     const { agreement, self, whyCatchingUp } = this.#deps
@@ -484,8 +489,8 @@ export class Inbound {
     const { drivers, vms } = this.#deps
     const { vm, m, phase } = this.destination
     const { epoch, images, name, rest, spec } = offer
-    // The move waits while the VM's earlier disks are still being archived, or while the group may not know of an
-    // earlier take.
+    // The move waits while the VM's earlier disks are still being archived, or while this host may have taken ownership
+    // of the VM earlier without the Raft group knowing it.
     if (vms.grantOf(vm) !== undefined || vms.moving.isBusy(vm) || this.#mayHaveTaken()) return false
     if (offer.scope !== 'site') {
       const renewed = yield* attempt(this.#reservations.renew({ m, vm, name, spec, epoch }))
@@ -503,7 +508,7 @@ export class Inbound {
     return this.destination.phase === phase
   }
 
-  /** Older disks of the VM on this host become a kept copy, unless a move made them and no guest has run on them. */
+  /** Older disks of the VM on this host are set aside and kept, unless a move made them and no guest has run on them. */
   *#clearOlderDisks(): Routine {
     const { clock, drivers, vms } = this.#deps
     const { vm, m } = this.destination
@@ -511,13 +516,14 @@ export class Inbound {
       yield* suspend((resume) => vms.moving.giveUp(vm, resume))
       yield* waitFor((done) => drivers.disks.remove(vm, done))
     } else {
-      // Which images have the same content is unknown, so this kept copy is never evicted for room.
+      // The disks that are set aside here are never evicted for room, because it is unknown which images have the same
+      // content.
       const terms = { atMs: clock.wallMs(), content: [] }
       yield* waitFor((done) => drivers.disks.archive(vm, `before-${m}`, terms, done))
     }
   }
 
-  /** Copies cloud-init's user data from the source, before the VM is taken. */
+  /** Copies cloud-init's user data from the move's source, before the log entry that gives the VM to this host. */
   *#fetchUserData({ vm, spec }: Offer): Routine {
     if (!isWithheld(specOf({ spec }))) return
     const answer = yield* attempt(ask(this.#deps, this.#source, 'vm.user-data', { name: vm }))

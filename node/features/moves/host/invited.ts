@@ -1,6 +1,6 @@
 /**
- * Decides which incoming moves a host accepts if it has signers, or if the source's site has no role at this site. The
- * decision rests on this site's log, because other sites can write to the mesh's log.
+ * Decides which incoming moves a host accepts if it requires signed commands (has signers), or if the source's site has
+ * no role at this site. The decision rests on this site's log, because other sites can write to the mesh's log.
  */
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
@@ -23,8 +23,8 @@ export function hearsSource(deps: Dependencies, from: PeerId, { m, vm }: Move): 
 }
 
 /**
- * Returns whether this host may adopt the VM of a move that the mesh's log records as taken. An expired invitation
- * counts, because the host may have been off for longer than an invitation lasts.
+ * Returns whether this host may adopt a VM that a move in the mesh's log has given to it. An expired invitation of the
+ * VM into this site counts, because the host may have been off for longer than an invitation lasts.
  */
 export function mayAdopt(deps: Dependencies, move: MeshMove): boolean {
   const { border, vms } = deps

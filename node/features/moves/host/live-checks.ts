@@ -117,7 +117,7 @@ const dependsOnHost = (accelerator: string, model = BASE_MODEL): boolean =>
 /**
  * Updates a move with the guest's current QEMU version, accelerator and CPU. A guest that has restarted may have a
  * different CPU from the one that the destination accepted. The destination's answer is then void until the next round
- * brings a new answer.
+ * of copying the disks brings a new answer.
  */
 export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Engine | undefined): void {
   const before = source.engine?.cpu

@@ -35,7 +35,7 @@ export class MoveFigures {
   #done = { disks: 0, memory: 0 }
 
   /**
-   * Returns the current figures. Call it after each event of the move.
+   * Returns the move's current progress figures. Call it after each event of the move.
    * @param memoryBytes The size of the guest's memory, or 0 if the memory is not sent.
    */
   of(move: Move, memoryBytes: number): Figures {
@@ -72,7 +72,8 @@ export class MoveFigures {
     if (nth === undefined) return undefined
     const fetchedBytes = fetchedBytesOf(cost)
     const presentBytes = logicalBytes - (cost.totalBytes - cost.doneBytes)
-    // The guest may have overwritten any part of its base, so the zeros of the base do not count as done.
+    // The guest may have overwritten any part of its disk's base (backing) image, so the zeros of that image do not
+    // count as done in the move's progress.
     const doneBytes = nth === 0 ? fetchedBytes : presentBytes
     this.#done.disks = Math.min(logicalBytes, Math.max(this.#done.disks, doneBytes))
     const index = diskAt(sizes, presentBytes)
@@ -90,7 +91,8 @@ export class MoveFigures {
    * pass over the dirty pages, so a rise starts a new round.
    */
   #memoryStep({ memory, phase }: Move, memoryBytes: number): JobStep | undefined {
-    // Reports without any memory are ignored. They describe the changed disk blocks, which the stream carries first.
+    // Progress reports that count no guest memory are ignored. They describe the changed disk blocks, which the
+    // migration stream carries first.
     const isNew = memory !== this.#memory && memory.totalBytes > 0
     this.#memory = memory
     if (phase !== 'copying') this.#pass = { round: 0, totalBytes: 0, leftBytes: 0 }

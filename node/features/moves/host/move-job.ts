@@ -35,7 +35,7 @@ export type Destination = {
    * answer.
    */
   readonly foreseen: string | undefined
-  /** Whether the log was recovered, and cannot tell if the destination took the VM. */
+  /** Whether the Raft log was recovered, and cannot tell if the move's destination has taken over the VM. */
   isUncertain: boolean
 }
 
@@ -65,7 +65,10 @@ export class MoveJob {
     return !this.#isMoving && (this.#checking?.isOver ?? true)
   }
 
-  /** Abandons the checks, because a recovery of the log has put the move itself in doubt again. */
+  /**
+   * Abandons the checks that `--check` runs after the move, because a recovery of the log has put the move itself in
+   * doubt again.
+   */
   endChecks(): void {
     this.#checking?.abandon('a group was recovered from before the move')
   }
@@ -152,7 +155,8 @@ export class MoveJob {
     if (checks === undefined || phase !== 'done' || wanted !== 'running' || rest !== undefined)
       return finish(failure, this.#to.host)
     jobs.progress(m, { ...figures, phase: 'checking' })
-    // Passed checks excuse a guest that started late. The job still fails if the guest has lost its memory.
+    // If the checks after the move pass, a late start of the guest does not fail the job. The job still fails if the
+    // guest has lost its memory.
     this.#checking = new Checking(this.#deps, this.#source, checks, this.#to.host, (failed, host) =>
       finish(failed ?? (hasLostMemory ? failure : undefined), host, {
         checked: checks.list.map(nameOfCheck).join(', '),

@@ -31,8 +31,8 @@ export function noteOf(source: Source, bridges: BridgeMap | undefined, clock: Cl
 }
 
 /**
- * Returns whether the record on disk is outdated. Only the presence of `stoppedAtMs` is compared, because its value
- * varies through rounding.
+ * Returns whether a move's record on the source's disk is outdated. Only the presence of `stoppedAtMs` is compared,
+ * because its value varies through rounding.
  */
 export const hasChanged = (old: MoveNote | undefined, note: MoveNote): boolean =>
   old === undefined ||

@@ -12,9 +12,15 @@ import type { JobView, MoveForecast, Range } from '../../../rpc/views.ts'
 const MIB = 1024 ** 2
 
 const UNKNOWNS = {
-  /** The factor on the measured bytes. The measurement uses samples, in which a few pages and chunks may dominate. */
+  /**
+   * The ratio of the bytes that a move sends to the bytes that were measured beforehand. The measurement uses samples,
+   * in which a few pages and chunks may dominate.
+   */
   bytes: { low: 0.65, likely: 1, high: 1.3 },
-  /** The share that is actually sent of the data that the hosts had no time to compare. */
+  /**
+   * Of the data that the two hosts had no time to compare for the forecast, this is the share that the move actually
+   * sends.
+   */
   unsure: { low: 0, likely: 1, high: 1 },
   /**
    * The share of the memory that is sent without looking its pages up at the destination. A move skips the lookup while
@@ -36,7 +42,10 @@ const UNKNOWNS = {
    * its full rate.
    */
   link: { low: 0.6, likely: 1, high: 1.4 },
-  /** The factor on the round trips. Rounds and requests may be repeated, and replies queue behind data. */
+  /**
+   * The factor on a move's predicted round trips. Pre-copy rounds and requests may be repeated, and replies queue
+   * behind data.
+   */
   trips: { low: 0.5, likely: 1, high: 2 },
   /**
    * The factor on the hosts' processing time. Their CPU speed is measured for only some seconds, and their disk speed
@@ -60,7 +69,7 @@ type Guess = (unknown: Unknown) => number
 
 /** The bytes per second that hosts of the reference speed (slowness 1) can process, however fast the link is. */
 const WORK_BYTES_PER_S = {
-  /** The rate for changed chunks, which both hosts compare with their earlier blocks. */
+  /** The rate at which changed disk chunks are processed. Both hosts of a move compare them with their earlier blocks. */
   compared: 25 * MIB,
   /** The rate at which the destination writes overlays. */
   written: 150 * MIB,
@@ -89,11 +98,14 @@ const TRIPS = {
   pause: 0.5,
 }
 /**
- * The upper estimate for the device state and the last dirty pages, and the round trips that TCP needs to open its
- * window for them.
+ * The upper estimate for the device state and the last dirty pages, which a live move sends while the guest is paused,
+ * and the round trips that TCP needs to open its window for them.
  */
 const PAUSE_REST = { bytes: MIB / 2, trips: 2 }
-/** The round trips that are assumed for committing the `take` entry if the deciding group is not known. */
+/**
+ * The round trips that are assumed for committing the `take` entry, which gives the VM to its destination, if the Raft
+ * group that decides the move is not known.
+ */
 const TAKE_TRIPS = 1.5
 /** The amount of data that arrives within a second over any link, so that the link's speed need not be measured. */
 export const QUICK_BYTES = 64 * 1024

@@ -82,7 +82,8 @@ export class Moves {
     if (this.#tasks.isStopped) return
     for (const outbound of this.#outbound.values()) {
       outbound.update()
-      // The departure is recorded at once, because the move's job waits until the site's log has dropped the VM.
+      // The VM's departure from this site is recorded at once, because the move's job waits until the site's log has
+      // dropped the VM.
       const record = this.#deps.agreement.site.state.vms[outbound.source.vm]
       if (outbound.source.phase === 'done' && record !== undefined) this.#homes.recordDeparture(record)
     }
@@ -90,7 +91,10 @@ export class Moves {
     this.#homes.adoptNamed()
   }
 
-  /** Returns whether a move has stopped the guest. Nothing else may then start the guest or end its grant. */
+  /**
+   * Returns whether a move has stopped the guest. Nothing else may then start the guest or end this host's right to run
+   * it (the grant).
+   */
   controlsGuest(vm: VmId): boolean {
     if (this.departures.isUnconfirmed(vm)) return true
     for (const outbound of this.#outbound.values())
@@ -101,7 +105,8 @@ export class Moves {
   /** Returns whether the move that brought a guest to this host is still undecided. */
   isAwaited(vm: VmId, attempt: string): boolean {
     const m = moveOfAttempt(attempt)
-    // The logs are checked too, because the source continues an open move after this peer has restarted.
+    // The mesh's and the site's logs are checked too, because the source continues an undecided move after this peer
+    // has restarted.
     return this.#inbound.get(m)?.isOver === false || this.#isOpen(vm, m)
   }
 
@@ -179,7 +184,7 @@ export class Moves {
       .map(({ source }) => {
         const { name, base, images, phase, seeds } = source
         const all = [...base, ...(images.length > 0 ? images : seeds)].map(({ image }) => image)
-        // The next images are known once the disks are captured.
+        // The images that the move sends next are known only once the VM's disks have been stored as images (captured).
         return { name, images: phase === 'updating' || phase === 'capturing' ? undefined : all }
       })
     const inbound = [...this.#inbound].filter(([, { isOver }]) => !isOver)
@@ -261,8 +266,9 @@ export class Moves {
     // first.
     if (this.#deps.whyCatchingUp() !== undefined) return
     for (const [m, outbound] of this.#outbound) {
-      // A move is dropped from memory if a log recovery has lost its `take` entry. It is then resumed or withdrawn
-      // according to the current log and this host's promise not to run the VM.
+      // A move is dropped from memory if a log recovery has lost its `take` entry, which gave the VM to the
+      // destination. It is then resumed or withdrawn according to the current log and this host's promise not to run
+      // the VM.
       if (outbound.isTakeLost) {
         outbound.job.endChecks()
         this.#outbound.delete(m)
@@ -310,8 +316,8 @@ export class Moves {
       // The VM has left and come back, and its new record is about to be applied, so there is nothing to do.
       if (outcome === 'taken') continue
       if (outcome === 'cancelled' || known?.source.phase === 'cancelled') {
-        // A move in phase `done` is never cancelled here. The leader has answered that it was taken, and the local copy
-        // of the log may just be behind.
+        // A move in phase `done` is never cancelled here. The leader has answered that the destination has taken over
+        // the VM, and the local copy of the log may just be behind.
         const why = (jobs.get(m)?.error || 'cancelled').slice(0, 300)
         const generation =
           outcome === 'cancelled' ? generationOf(agreement.site.state) : this.#generationOf(id, m, 'site')
@@ -331,7 +337,8 @@ export class Moves {
       return 'it was being cancelled when its source was restarted'
     const other = this.activeMove(id)
     if (other !== undefined && other !== m) return `it is under move ${other}`
-    // Continuing is unsafe, because a second offer could send the outdated disks of the restored data folder.
+    // Resuming the move is unsafe, because a second offer to the destination could send the outdated disks of the
+    // restored data folder.
     if (whyUnconfirmed(id) !== undefined) return 'the data folder of its source was replaced'
     const current = generationOf(agreement.site.state)
     const isOld = (move?.generation ?? current) !== current
@@ -350,9 +357,9 @@ export class Moves {
   }
 
   /**
-   * Cancels the moves that this host has a promise for but that no log knows, which can happen after a recovery or with
-   * an old data folder. A promise keeps its VM off until its move has ended. The cancel is proposed once this peer has
-   * caught up with both logs.
+   * Cancels the moves for which this host has promised not to run the VM again but that no log knows, which can happen
+   * after a recovery or with an old data folder. Such a promise keeps its VM off until its move has ended. The cancel
+   * is proposed once this peer has caught up with the site's and the mesh's logs.
    */
   #resolvePromises(): void {
     const { self, vms, agreement } = this.#deps
@@ -429,8 +436,8 @@ export class Moves {
   }
 
   /**
-   * Returns the only generation of a log in which a move of this host can have been taken, or 0 if there may be
-   * several.
+   * Returns the only generation of a log in which a move of this host can have been committed by its destination, or 0
+   * if there may be several.
    */
   #generationOf(vm: VmId, m: string, log: 'mesh' | 'site'): number {
     const promise = this.#deps.vms.promiseOf(vm)
@@ -438,7 +445,10 @@ export class Moves {
     return this.#deps.whyUnconfirmed(vm) === undefined ? generationOf(this.#deps.agreement[log].state) : 0
   }
 
-  /** Runs `then` once this peer has caught up with both logs. If it cannot, the next tick asks again. */
+  /**
+   * Runs `then` once this peer has caught up with both the mesh's log and its site's log. If it cannot, the next tick
+   * asks again.
+   */
   #whenCaughtUp(name: string, then: () => void): void {
     this.#proposals.run(name, (done) =>
       this.#deps.runner.run(catchUpWithBoth(this.#deps), ({ ok: isCurrent }) => {

@@ -61,7 +61,10 @@ export type Dependencies = {
   /** Calls `done` when the block lists of new images are built, or after a timeout. */
   readonly whenIndexed: (done: () => void) => void
   readonly events: Events
-  /** Returns why a VM's grant or promise on disk may be outdated, which is the case after the data folder was replaced. */
+  /**
+   * Returns why this host's stored grant to run a VM, or its promise not to run it again, may be outdated. That is the
+   * case after the data folder was replaced.
+   */
   readonly whyUnconfirmed: (vm: VmId) => string | undefined
   /**
    * Returns why this peer must not act on any VM yet: its data folder was replaced, and it has not caught up with its
@@ -77,7 +80,7 @@ export type Dependencies = {
 /**
  * Returns how move `m` of a VM has ended, or `undefined` while it is open. The mesh's log decides a move between sites,
  * and the site's log decides a move within the site. The mesh keeps only the newest move of a VM, so an older move
- * counts as taken if the VM has a newer home.
+ * counts as `taken` (completed) if the VM has a newer home site.
  */
 export function outcomeOf(
   { agreement, self, vms }: Dependencies,
@@ -91,8 +94,8 @@ export function outcomeOf(
   if (record?.ended?.m === m) return record.ended.how
   const promise = vms.promiseOf(vm)
   if (promise?.m === m) {
-    // A newer epoch on another host proves that the destination has taken the VM: a recovery has lost the `take` entry,
-    // and the destination has presented its grant since.
+    // A newer epoch on another host proves that the destination has taken the VM: a log recovery has lost the `take`
+    // entry that completed the move, and the destination has since reported its grant (its right to run the VM).
     const isNewer = record !== undefined && compareEpochs(record.epoch, promise.epoch) > 0
     if (isNewer && record.host !== self) return 'taken'
     // A deletion under a newer epoch also proves that the destination has taken the VM. Otherwise the VM, which has no

@@ -60,7 +60,8 @@ export const REMEDIES: Rows = {
 type Reason = { readonly host: string; readonly why: Words; readonly cause?: Cause | undefined }
 
 function nextFor(vm: string, { cause, host, why }: Reason): { next?: string } {
-  // Such a sentence names what the host lacks, and a list of the host's VMs would not help.
+  // No command is suggested if the reason already names what the host lacks, because a list of the host's VMs would not
+  // help.
   if (typeof why === 'string' && cause?.code === 'host-lacks') return {}
   const row = typeof why === 'string' ? vmsThere : (REMEDIES[why.say] as typeof vmsThere | undefined)
   return row === undefined ? {} : { next: row(why, { vm, host }) }

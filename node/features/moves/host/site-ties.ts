@@ -37,7 +37,10 @@ export class SiteTies {
   readonly #deps: Dependencies
   /** The VMs whose new rules are being written to the mesh's log, and are not in the site's log yet. */
   readonly #joining = new Set<VmId>()
-  /** The applied indexes of both logs at the last time that their rules matched. */
+  /**
+   * The applied indexes of the mesh's log and the site's log at the last time that their `apart` and `together` rules
+   * matched.
+   */
   #agreedAt = ''
 
   constructor(deps: Dependencies) {

@@ -12,7 +12,7 @@ import { isOver, type Plan, type Step } from '../../../state/plans.ts'
 export type Seen = {
   /** Whether the step's job is waiting for its cutover window or its turn. */
   readonly isWaiting: boolean
-  /** Whether a peer that the step needs has been unreachable for a while. */
+  /** Whether a peer that this step of the plan needs has been unreachable for a while. */
   readonly isStuck: boolean
   /** The number of similar steps that can run in parallel, once that is measured. */
   readonly atOnce: number | undefined
@@ -20,19 +20,19 @@ export type Seen = {
 
 export type Action =
   /**
-   * Measures how many such steps can run in parallel (`atOnce`). Measuring uses the link, so it waits until the link
-   * has spare capacity.
+   * Measures how many of the plan's steps that are like this one can run in parallel (`atOnce`). Measuring uses the
+   * link, so it waits until the link has spare capacity.
    */
   | 'measure'
-  /** Commits the step's job id and its peer to the log. */
+  /** Commits the job id and the peer of a plan's step to the site's log. */
   | 'assign'
   /** Asks the step's peer to start the job, and retries until the peer answers. */
   | 'start'
   | 'follow'
 
 /**
- * The capacity that the running steps share. It is slightly above 1 to allow for rounding errors in the sum of their
- * shares.
+ * The capacity that the running steps of a plan share, each taking `1 / atOnce`. It is slightly above 1 to allow for
+ * rounding errors in the sum of their shares.
  */
 const WHOLE = 1.001
 

@@ -19,15 +19,18 @@ import { type Action, jobsAhead, nextActions, whyInVain } from './plan-rule.ts'
 import { type Asker, type Measured, refused, type Scene, type StepKind, stepJson } from './step-kind.ts'
 import { SLEEP_STEPS } from './sleep-steps.ts'
 
-/** The kinds of steps. Adding a kind needs a new feature level, because every possible leader must know the kind. */
+/**
+ * The kinds of steps in a plan. Adding a kind needs a new feature level, because every possible leader must know the
+ * kind.
+ */
 const KINDS: Readonly<Record<string, StepKind>> = { move: MOVE, ...SLEEP_STEPS }
 
 /**
- * The time after which a step with an unreachable peer may be overtaken by steps that do not need it. A peer restarts
- * within this time.
+ * The time after which a plan's step with an unreachable peer may be overtaken by steps that do not need it. A peer
+ * restarts within this time.
  */
 const STUCK_MS = 15_000
-/** The interval at which a step's job is polled. */
+/** The interval at which the job of a plan's step is polled. */
 const FOLLOW_MS = 200
 /** The interval between two requests to an unreachable peer. */
 const RETRY_MS = 2_000
@@ -48,18 +51,18 @@ type Dependencies = {
   readonly newId: () => string
   readonly rpcFor: (plan: Plan) => Asker
   readonly commit: (change: Omit<StepChange, 'atMs'>) => Routine | void
-  /** Returns why a step that has not begun is not wanted any more. */
+  /** Returns why a plan's step that has not begun is not wanted any more. */
   readonly whyDropped?: (plan: Plan, at: number) => string | undefined
   /** The longest time that a step waits for an unreachable peer. */
   readonly timeoutMs: number
 }
 
-/** The state of a step that is kept in memory and not in the log. */
+/** The part of the state of a step in a plan of moves that is kept in memory and not in the site's log. */
 type Memory = {
   isBusy: boolean
   isWaiting: boolean
   measured?: Measured | undefined
-  /** The time since which the step's requests have been failing. */
+  /** The time since which the requests for this step of the plan have been failing. */
   silentMs?: number | undefined
   /** The time at which the next request is due. */
   dueMs?: number
@@ -68,7 +71,7 @@ type Memory = {
 /** The context in which one action, such as starting a job, runs on one step of a plan. */
 type Turn = Scene & Pick<Dependencies, 'newId'> & { readonly at: number; readonly memory: Memory }
 
-/** The change to a step that an action wants committed to the log, if any. */
+/** The change to a plan's step, if any, that an action such as starting the step's job wants committed to the log. */
 type Change = Partial<StepChange['to']> | undefined
 
 export class PlanRunner {
@@ -110,7 +113,10 @@ export class PlanRunner {
     })
   }
 
-  /** @returns The pause before the next action on this step. */
+  /**
+   * Performs an action on a step of a plan.
+   * @returns The pause before the next action on this step.
+   */
   *#perform(action: Action, turn: Turn): Routine<number> {
     const { at, memory, plan } = turn
     const { job, state } = turn.step

@@ -35,7 +35,10 @@ import type { Context, Handlers } from '../context.ts'
 
 /** The interval at which the jobs of a plan are polled. */
 const LOOK_MS = 250
-/** The time that a step waits for an unreachable peer. It equals the time that a move waits for its link. */
+/**
+ * The time that a step of a plan of moves waits for an unreachable peer. It equals the time that a move waits for its
+ * network link.
+ */
 const AWAY_MS = 30 * 60_000
 
 /** The failure for a plan that no log can store. The command line then runs the plan itself. */
@@ -70,7 +73,8 @@ export const OBSOLETE_PLANS: Loop<Context> = {
   *run(context, id) {
     const { state } = context.agreement.site
     const plan = state.plans?.[id] as Plan
-    // This peer's copy of the mesh's log may not have the drain yet.
+    // This peer catches up first, because its copy of the mesh's log may not yet have the drain that the plan carries
+    // out.
     if (plan.generation === generationOf(state)) yield* catchUp(context, 'mesh')
     if (isObsolete(context, plan)) yield* cancelPlan(context, id)
   },
@@ -136,7 +140,8 @@ export const cancelPlan = (context: Context, id: string): Routine =>
   commit(context, id, { kind: 'plan-cancel', id, atMs: wallMs(context) })
 
 export function* store(context: Context, draft: PlanDraft): Routine<{ job: string }> {
-  // The same drain may have been typed at another peer a moment ago.
+  // This peer first catches up with the site's log, because the same drain may have been typed at another peer a moment
+  // ago.
   if (draft.drains !== undefined) yield* tryToCatchUp(context, 'site')
   const placed = yield* withDestinations(context, draft)
   const plan = fits(context, placed) ? placed : draft

@@ -18,11 +18,11 @@ export type StepKind = {
   /** Set if the step's job is in the site's log, so that the step's peer need not answer. */
   readonly isLogged?: true
   /**
-   * Finds the peer that runs the step's job, or returns `undefined` if nothing is left to do. By default the peer is
-   * the step's subject.
+   * Finds the peer that runs the job of a plan's step, or returns `undefined` if nothing is left to do. By default this
+   * is the peer that the step acts on (its subject).
    */
   locate?(scene: Scene): Routine<PeerId | undefined>
-  /** Measures how many such steps can run in parallel. By default they run one at a time. */
+  /** Measures how many plan steps of this kind can run in parallel. By default they run one at a time. */
   measure?(scene: Scene, peer: PeerId): Routine<Measured>
   /** Starts the step's job. A repeated call starts no second job. `after` lists the jobs that must take effect first. */
   start(scene: Scene, after: string[]): Routine<{ job: string; warnings?: string[] | undefined }>
@@ -30,7 +30,7 @@ export type StepKind = {
   isPassing(failure: Pick<End, 'code' | 'error'> & { readonly cause?: unknown }): boolean
 }
 
-/** Serializes a value for a field of a step. Returns an empty string if the JSON is too long. */
+/** Serializes a value for a field of a step in a plan of moves. Returns an empty string if the JSON is too long. */
 export function stepJson(value: unknown): string {
   const json = value === undefined ? '' : clippedJson(value, STEP_TEXT_MAX / 3)
   return json.length <= STEP_TEXT_MAX ? json : ''

@@ -23,7 +23,7 @@ export type Silence = ReadonlyMap<PeerId, 'unreachable' | 'lost'>
 export type Known = {
   readonly network: MeshNetwork
   readonly claims: readonly Card[]
-  /** The winning claim for each address, in the same order on every peer. */
+  /** For each address, the NIC that wins among all that announce it. The order is the same on every peer. */
   readonly winners: ReadonlyMap<string, Card>
   /** The hosts that run a router for the network. */
   readonly hosts: ReadonlySet<PeerId>

@@ -61,7 +61,10 @@ export class Directory {
   readonly #asking = new SingleFlight()
   /** The value of `changes` at the last comparison of the NIC lists with each connected peer. */
   readonly #compared = new Map<PeerId, number>()
-  /** The connected peers whose checksums differed, and from which this peer still has to fetch pages. */
+  /**
+   * The connected peers whose checksums of the NIC lists differed from this peer's, and from which this peer still has
+   * to fetch those lists.
+   */
   readonly #owed = new Set<PeerId>()
   #changes = 0
   #isStarted = false
@@ -138,8 +141,8 @@ export class Directory {
   }
 
   /**
-   * Compares checksums with a connected peer, and fetches the pages that differ. Unless `isReturn` is set, that peer
-   * then does the same in the other direction.
+   * Compares the checksums of the hosts' lists of NICs (pages) with a connected peer, and fetches the pages that
+   * differ. Unless `isReturn` is set, that peer then does the same in the other direction.
    */
   compare(peer: PeerId, isReturn = false, after = ''): void {
     const { transport } = this.#ports
@@ -158,8 +161,8 @@ export class Directory {
         const before = this.#changes
         for (const frame of pages) this.#receive(frame)
         if (next > after) this.compare(peer, true, next)
-        // The neighbours are compared next, because they probably also lack the pages that gossip has not delivered to
-        // this peer.
+        // This peer next compares its lists of NICs with its neighbours' lists, because the neighbours probably also
+        // lack the updates that gossip has not delivered to this peer.
         if (this.#changes !== before) this.#tasks.soon('repaired', SOON_MS, () => this.#compareAll())
       })
     })
@@ -182,7 +185,10 @@ export class Directory {
     return cardsAnswer.encode(answer ?? { pages: [] })
   }
 
-  /** @param author The peer that has signed the page, if it came by gossip. */
+  /**
+   * Handles a received page of a host's list of NICs.
+   * @param author The peer that has signed the page, if it came by gossip.
+   */
   #receive(frame: Uint8Array, author?: PeerId): Verdict {
     const read = answerOf(cardsPage, ok(frame))
     if (!read.ok) return read.failure.code === 'UNSUPPORTED' ? 'ignore' : 'reject'

@@ -1,7 +1,8 @@
 /**
  * Makes the network changes that a live move needs before the next router plan (plans.ts) is ready. It opens tunnels
- * before the pause, and switches the route at the moment at which the guest stops or resumes. None of this is stored.
- * After a restart, the held machine and the promise tell where the packets go.
+ * before the guest is paused, and switches the route at the moment at which the guest stops or resumes. None of this is
+ * stored. After a restart, the guest that is paused for the move and the source's stored promise not to run the VM
+ * again tell where the packets go.
  */
 import type { Claim } from '../../../../protocols/cards/messages.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
@@ -30,7 +31,7 @@ type Dependencies = {
 }
 
 export class HandOver {
-  /** Whether `steer` has changed a route, so that the routers may differ from their last plans. */
+  /** Whether `steer` has switched the route to a moving guest, so that the routers may differ from their last plans. */
   hasSteered = false
   readonly #self: PeerId
   readonly #runner: Runner

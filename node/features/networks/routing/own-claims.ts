@@ -1,6 +1,6 @@
 /**
- * Builds the address claims that this host announces: for the NICs of the VMs that it has grants for, and of VMs that
- * have just left.
+ * Builds the claims with which this host announces the addresses of NICs: for the VMs that it is entitled to run, and
+ * for VMs that have just left.
  */
 import type { Claim } from '../../../../protocols/cards/messages.ts'
 import type { HealthMark } from '../../../../protocols/health.ts'
@@ -19,12 +19,12 @@ type OwnVm = {
   readonly to: PeerId | undefined
 }
 
-/** Returns the NIC whose claim has won an address so far. */
+/** Returns the NIC that has won an IP address so far, among all NICs for which hosts have announced that address. */
 type WinnerOf = (held: Pick<Claim, 'address' | 'network'>) => Card | undefined
 
 /**
- * Returns the address claims of one VM. The NICs come from the running machine. Tags, services and rate limits come
- * from the newest spec.
+ * Returns the claims with which this host announces the addresses of one VM's NICs. The NICs come from the running
+ * machine. Tags, services and rate limits come from the newest spec.
  */
 export function claimsOf(own: OwnVm, winnerOf: WinnerOf): Claim[] {
   const { grant, machine, to } = own
@@ -68,8 +68,8 @@ function isHealthy({ grant, health, machine }: OwnVm, before: Card | undefined):
 }
 
 /**
- * Returns the claim that forwards packets to a VM's new host after its grant has ended here. Returns nothing unless the
- * VM has gone to another host.
+ * Returns the announcement of a NIC's address (a claim) that forwards packets to a VM's new host after this host's
+ * right to run the VM has ended. Returns nothing unless the VM has gone to another host.
  */
 export function leftBehind(claim: Claim, self: PeerId, winnerOf: WinnerOf): Claim[] {
   const winner = winnerOf(claim)

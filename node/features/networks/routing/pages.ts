@@ -13,7 +13,10 @@ export type HeldPage = Page & { readonly frame: Uint8Array }
 /** The newest lists of NICs (pages) of all hosts, keyed by `keyOf`. */
 export type Pages = ReadonlyMap<string, HeldPage>
 
-/** The average number of pages under one checksum. A single difference costs an answer of about this many pages. */
+/**
+ * The average number of pages (lists of a host's NICs) under one checksum. A single difference between two peers costs
+ * an answer of about this many pages.
+ */
 const PAGES_OF_BUCKET = 8
 
 export const keyOf = ({ host, number }: Pick<Page, 'host' | 'number'>): string => `${host}/${number}`
@@ -32,8 +35,8 @@ export function checksumsOf(
 }
 
 /**
- * Returns the pages of the buckets in which another peer's checksums differ, or `undefined` if that peer has the same
- * pages.
+ * Returns the pages (lists of a host's NICs) in the hash buckets in which another peer's checksums differ, or
+ * `undefined` if that peer has the same pages.
  */
 export function difference(
   pages: Pages,

@@ -196,8 +196,8 @@ export class Routing {
   }
 
   /**
-   * Returns the claims of departed VMs whose packets this host still forwards. The forwarding time restarts while any
-   * host is unreachable, because a host whose peer is down keeps its old routes.
+   * Returns the NIC announcements (claims) of departed VMs whose packets this host still forwards. The forwarding time
+   * restarts while any host is unreachable, because a host whose peer is down keeps its old routes.
    */
   #stillForwarded(left: readonly Claim[]): Claim[] {
     if (this.#deps.removal.isOut()) return []

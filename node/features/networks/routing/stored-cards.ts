@@ -13,8 +13,8 @@ import { type MeshNetwork, networks } from '../../../state/networks.ts'
 import { keyOf, type Pages } from './pages.ts'
 
 /**
- * The delay before a write is synced, because an immediate sync would fall into the pause of a move. It is also the
- * pause after a failed write.
+ * The delay before a write of the stored NICs and networks is synced, because an immediate sync would fall into the
+ * downtime of a moving guest. It is also the pause after a failed write.
  */
 const SYNC_MS = 1_000
 
@@ -75,7 +75,7 @@ export class StoredCards {
     return this.#atStart?.networks
   }
 
-  /** Writes the records that have changed. Without networks it deletes all records. */
+  /** Writes the records of networks and NICs that have changed. Without networks it deletes all of those records. */
   save(position: Position, all: readonly MeshNetwork[], pages: Pages): void {
     this.#saveAgain = () => this.save(position, all, pages)
     const wanted = new Map<string, Uint8Array>()

@@ -20,7 +20,10 @@ export class PacketWindow {
   #acknowledged = 0
   #reported = 0
 
-  /** Returns the byte count `sent` for the packet's frame, or `undefined` if the packet must be dropped. */
+  /**
+   * Counts a guest packet as in flight. Returns the total bytes sent so far, which the packet's frame carries as
+   * `sent`, or `undefined` if the packet must be dropped.
+   */
   admit(bytes: number, nowMs: number): number | undefined {
     const room = WINDOW_BYTES + (bytes <= SMALL_BYTES ? ACK_BYTES : 0)
     if (this.#sent - this.#acknowledged >= room && nowMs - this.#sentMs < STALLED_MS) return undefined

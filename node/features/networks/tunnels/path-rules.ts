@@ -22,7 +22,10 @@ export const PROBE_MS = 500
 const PROBES_MAX = 6
 /** The interval between probes while nothing suggests a fault. */
 const WATCH_MS = 25_000
-/** The number of probes that each better path gets after a negotiation round. */
+/**
+ * The number of probes that each path better than a tunnel's current one gets after a round of negotiation between the
+ * two hosts.
+ */
 const TRIALS = 3
 /**
  * The backoff between negotiation rounds. A round needs a connection between the peers, so rounds become rare while
@@ -51,9 +54,12 @@ export type Tunnel = TunnelPlan & {
   trials: number
   round: number
   roundMs: number
-  /** The failure of the last negotiation round. */
+  /** The failure of the last round of negotiating a path for the tunnel. */
   failure?: Failure | undefined
-  /** The number of relays that have been tried, by which the next round rotates the list of relays. */
+  /**
+   * The number of relays that have been tried for the tunnel, by which its next negotiation round rotates the list of
+   * relays.
+   */
   relayTurn: number
   usedMs: number
   closeMs: number
@@ -121,7 +127,10 @@ function probes(tunnel: Tunnel, nowMs: number, isNeeded: boolean): Effect[] {
   return paths.map((path) => ({ kind: 'probe', path }))
 }
 
-/** Returns whether a path is set up, and better than the path that currently works. */
+/**
+ * Returns whether a tunnel's path (direct, relayed or over the mesh) is set up, and better than the path that currently
+ * works.
+ */
 export const improves = (tunnel: Tunnel, path: TunnelPath): boolean =>
   tunnel.key !== undefined &&
   { direct: true, relayed: tunnel.carries && tunnel.relay !== undefined, mesh: tunnel.carries }[path] &&

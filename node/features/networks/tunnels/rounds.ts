@@ -31,7 +31,10 @@ import { agree, endRound, isBetter, PROBE_MS, recheck, type Tunnel, workingPath 
 /** The timeout for opening a tunnel to a relay, which may have to create its devices first. */
 const RELAY_MS = 5_000
 const ASK_MS = 2 * RELAY_MS
-/** The most hosts that one round asks to relay. Hosts that lack the required programs refuse at once. */
+/**
+ * The most hosts that are asked to relay a tunnel in one round of its negotiation. Hosts that lack the required
+ * programs refuse at once.
+ */
 const RELAYS_MAX = 16
 
 type Round = { isOffered?: boolean; relay?: PeerId }
@@ -70,8 +73,8 @@ export function* offer(host: RoundHost, tunnel: OpenTunnel): Routine {
 }
 
 /**
- * Sends an offer, and configures the tunnel with the answer. It ends early if the tunnel is removed, or if an offer
- * from the other host replaces the round.
+ * Offers a WireGuard tunnel to the other host, and configures the tunnel with the answer. It ends early if the tunnel
+ * is removed, or if an offer from the other host replaces this round of negotiation.
  */
 function* negotiate(host: RoundHost, tunnel: OpenTunnel, round: Round): Routine {
   const { peer } = tunnel
@@ -94,7 +97,7 @@ export function* answer(host: RoundHost, tunnel: OpenTunnel, offered: Offer): Ro
   const { peer } = tunnel
   const { self } = host.transport
   const { key, port, seen, carries } = offered
-  // If both hosts send an offer at the same time, the offer of the host with the lower id wins.
+  // If both hosts offer each other a tunnel at the same time, the offer of the host with the lower id wins.
   if ((tunnel.current?.isOffered === true && self < peer) || isTaken(host, peer, key)) refuse(busy(self))
   const round: Round = (tunnel.current = {})
   const relays = Object.keys(host.peers()).filter((id) => id === offered.relay && id !== self && id !== peer)

@@ -55,8 +55,8 @@ const TICK_MS = PROBE_MS / 2
 const READ_MS = { guests: 2_000, wires: 10_000 }
 const OPEN_MS = 10_000
 /**
- * The delay before a `knock` frame triggers a probe of the direct path, because the frame may overtake the handshake
- * that was sent before it.
+ * The delay before a `knock` frame, which the other host sends after negotiating a tunnel, triggers a probe of the
+ * direct path. The frame may overtake the WireGuard handshake that was sent before it.
  */
 const KNOCK_MS = 50
 /** The packet sizes that `probe` tries for up to SIZES_MS to find the MTU. */

@@ -1,4 +1,7 @@
-/** Stores the small files of a point as images, and reads them back: UEFI variables and user data. They are held in memory. */
+/**
+ * Stores the small files of a recovery point as images, and reads them back: UEFI variables and user data. They are
+ * held in memory.
+ */
 import type { DiskImage } from '../../../../protocols/disk-state.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import { CHUNK_BYTES } from '../../../../protocols/limits.ts'
@@ -59,7 +62,7 @@ export function* readBytes(
   return Buffer.concat(parts)
 }
 
-/** Stores a point's user data, if it has any, as the user data of a VM. */
+/** Stores a recovery point's cloud-init user data, if it has any, as the user data of a VM. */
 export function* restoreUserData(
   ports: Stores & { readonly userData: Pick<UserDataFiles, 'put'> },
   vm: VmId,

@@ -23,22 +23,22 @@ const hasExpired = ({ keepMs = Infinity, storedMs }: Holding, uptimeMs: number):
   keepMs === 0 || uptimeMs - storedMs > keepMs
 
 /**
- * Returns whether an automatic point may be deleted because no work in progress can be reading it. Work that has
- * failed, or has run on another peer, does not release its point, which then has to expire.
+ * Returns whether an automatic recovery point may be deleted because no work in progress can be reading it. Work that
+ * has failed, or has run on another peer, does not release its point, which then has to expire.
  */
 export const isSpare = (holding: Holding, uptimeMs: number): boolean =>
   isOf(AS_RECORD, holding) || (isOf(FOR_WORK, holding) && hasExpired(holding, uptimeMs))
 
 /**
- * Returns whether a scheduled point has expired, and stays only because it is the newest. A host that the VM has left
- * never gets a later point.
+ * Returns whether a scheduled recovery point has expired, and stays only because it is the newest. A host that the VM
+ * has left never gets a later point.
  */
 export const isOverdue = (holding: Holding, uptimeMs: number): boolean =>
   isOf(['schedule'], holding) && hasExpired(holding, uptimeMs)
 
 /**
- * Returns the points that record a restore or a move, and that a later point of the same cause has superseded.
- * @param holdings The points of one VM, the oldest first.
+ * Returns the recovery points that record a restore or a move, and that a later point of the same cause has superseded.
+ * @param holdings The recovery points of one VM, the oldest first.
  */
 export function superseded(holdings: readonly Holding[]): Holding[] {
   const records = holdings.filter((each) => isOf(AS_RECORD, each))

@@ -51,7 +51,10 @@ export type CapturerPorts = Stores & {
   /** Provides the VM's user data with its secrets sealed so that the holders of its replicas can open them. */
   forReplicas(vm: VmId, userData: string, done: Done<string>): void
   readonly isDamaged: (image: ImageId) => boolean
-  /** Returns whether all peers that may receive or read a point of this peer support deltas. */
+  /**
+   * Returns whether all peers that may receive or read a recovery point of this peer support points that are stored as
+   * deltas.
+   */
   readonly mayUseDeltas: () => boolean
   readonly use: (...images: string[]) => Use
   readonly discard: (images: readonly string[]) => void
@@ -76,11 +79,11 @@ type HoldingOptions = Omit<Holding, 'point' | 'storedMs'>
 type Variables = Uint8Array | undefined
 
 /**
- * The space that is reserved for a new point. The store leaves a share of the disk to guests
+ * The space that is reserved for a new recovery point. The chunk store leaves a share of the disk to guests
  * (node/features/images/store/quota.ts).
  */
 const POINT_BYTES = 1024 ** 2
-/** The lifetime of the point that records a restore in a VM's history. */
+/** The lifetime of the recovery point that records a restore in a VM's history. */
 const RESTORE_KEEP_MS = 86_400_000
 
 export class Capturer {
@@ -117,7 +120,7 @@ export class Capturer {
       // time.
       const atMs = Math.round(clock.wallMs())
       const { renewal, spec: granted } = vms.grantOf(vm) ?? grant
-      // During a fleet update, the point gets the old spec until the disks have been replaced.
+      // During a fleet update, the recovery point gets the VM's old spec until the disks have been replaced.
       const spec = renewal && renewal.id !== drivers.disks.renewalOf(vm) ? renewal.was : granted
       const revision = this.#ports.revisionOf(vm)
       const started = vms.startedSpec(vm)
@@ -170,8 +173,8 @@ export class Capturer {
   }
 
   /**
-   * Makes a recovery point of a kept copy. Disks that a restore has replaced become a snapshot, and all other disks
-   * become a point with the role `kept`.
+   * Makes a recovery point of a kept copy (a VM's disks that were set aside). Disks that a restore has replaced become
+   * a snapshot, and all other disks become a point with the role `kept`.
    */
   *captureKept(copy: KeptCopy, record: NonNullable<KeptCopy['point']> & { id: string }): Routine<Point> {
     const { name, vm } = copy
@@ -217,8 +220,9 @@ export class Capturer {
   }
 
   /**
-   * Returns the scheduled point on top of which the next point may store deltas. It returns none after damage, because
-   * only a capture that computes chunk ids repairs or records the damage.
+   * Returns the scheduled recovery point on top of which the next point may store deltas. It returns none if an image
+   * of that point or of the VM's disks is damaged, because only a capture that computes chunk ids repairs or records
+   * the damage.
    */
   #previousOfSeries({ epoch, vm }: Grant): Point | undefined {
     const { drivers, isDamaged } = this.#ports
@@ -300,7 +304,7 @@ function chainsAndStep(disks: readonly CapturedDisk[], before: Point): Pick<Poin
 
 const sized = (disks: DiskState): Point['disks'] => disks.map(({ image, bytes }) => ({ image, bytes }))
 
-/** Returns the spec to store in a point. It leaves out changes of disks that are pending until the next start. */
+/** Returns the spec to store in a recovery point. It leaves out changes of disks that are pending until the next start. */
 function specFor(draft: Draft): string {
   const spec = specOf(draft)
   const own = draft.cause === 'restore' ? spec : describing(sized(draft.disks), spec)

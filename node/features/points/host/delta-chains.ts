@@ -17,8 +17,8 @@ import type { Holding } from './held-points.ts'
 type Disks = Pick<Point, 'chains' | 'disks'>
 
 /**
- * The number of deltas at which a recovery point is resolved, which hashes its deltas into whole images. It is half of
- * the limit, so that later points can extend the chains while the resolving runs.
+ * The number of deltas at which a recovery point has its deltas hashed into whole images. It is half of the limit, so
+ * that later points can extend the chains of deltas while the hashing runs.
  */
 const DELTAS_SOON = DELTAS_MAX / 2
 /**
@@ -51,7 +51,10 @@ export function chainOf({ chains, disks }: Disks, slot: number): DiskState {
 const deltasIn = ({ chains = [] }: Disks): DiskImage[] => chains.flatMap((chain) => chain.slice(1))
 const bytesOf = (deltas: DiskState): number => deltas.reduce((sum, { bytes }) => sum + bytes, 0)
 
-/** Returns whether a point's chains can take another delta for each disk without exceeding their limits. */
+/**
+ * Returns whether a recovery point's chains (for each disk, an image and the deltas on it) can take another delta for
+ * each disk without exceeding their limits.
+ */
 export function hasRoomForStep(point: Disks): boolean {
   const deltas = deltasIn(point)
   return deltas.length + point.disks.length <= DELTAS_MAX && bytesOf(deltas) <= 2 * DELTA_BYTES_MAX
@@ -85,8 +88,8 @@ function shortened(chain: DiskState, base: ChainBase | undefined): DiskState {
 }
 
 /**
- * Returns the images of a point that a peer which holds the point `earlier` must download. `like` names the most
- * similar image that the peer has.
+ * Returns the images of a recovery point that a peer which holds the recovery point `earlier` must download. `like`
+ * names the most similar image that the peer has.
  */
 export function imagesToFetch(
   point: Point,
@@ -108,12 +111,13 @@ export function imagesToFetch(
 }
 
 /**
- * Replaces the chains of a resolved point with its new images, either in that point or in a later point. Returns the
- * same object if no chain of `point` continues a chain of `resolved`.
+ * Replaces the delta chains of the recovery point `resolved` with the images that were computed from them, either in
+ * that point or in a later point. Returns the same object if no chain of `point` continues a chain of `resolved`.
  */
 export function rebased(point: Point, resolved: Point, images: DiskState): Point {
   const { chains = [], ...rest } = point
-  // The resolved point itself is matched by id, because its chains may have been shortened while it was being resolved.
+  // The recovery point whose deltas were hashed into images is matched by id, because its chains of deltas may have
+  // been shortened during the hashing.
   if (point.id === resolved.id) return { ...rest, disks: [...images] }
   const shorter = chains.map((chain, slot) => {
     const start = resolved.chains?.[slot] ?? []
@@ -128,8 +132,8 @@ export function rebased(point: Point, resolved: Point, images: DiskState): Point
 }
 
 /**
- * Drops the step of a resolved point after STEP_KEEP_MS. The step is kept at first for the holders of replicas, but it
- * stores the point's changes a second time.
+ * Drops a recovery point's step (its deltas since the previous point) after STEP_KEEP_MS, if the point has whole
+ * images. The step is kept at first for the holders of replicas, but it stores the point's changes a second time.
  */
 export function withoutOldStep(point: Point, ageMs: number): Point {
   const isUnused = point.step !== undefined && point.chains === undefined && ageMs > STEP_KEEP_MS
@@ -165,10 +169,11 @@ export function dueToResolve(holdings: readonly Holding[], uptimeMs: number): Po
     const { keepMs = Infinity, point, role, storedMs } = holding
     if (point.chains === undefined) return false
     const before = scheduled[at - 1]
-    // A point with a longer lifetime than its predecessor has its deltas hashed into whole images. Otherwise it would
-    // keep the deltas of earlier points for days, including data that was overwritten since.
+    // A recovery point with a longer lifetime than its predecessor has its deltas hashed into whole images. Otherwise
+    // it would keep the deltas of earlier points for days, including data that was overwritten since.
     if (keepMs > (before?.keepMs ?? Infinity)) return true
-    // The next point and a takeover continue from the newest point, so the chains of older points may stay long.
+    // The next recovery point and a takeover continue from the newest point, so the delta chains of older points may
+    // stay long.
     if (at < scheduled.length - 1) return false
     const deltas = deltasIn(point)
     const isLong = deltas.length >= DELTAS_SOON || bytesOf(deltas) >= DELTA_BYTES_MAX
@@ -197,7 +202,10 @@ export function mayResolveSlowly(due: Point, holdings: readonly Holding[], uptim
   )
 }
 
-/** Estimates the bytes that resolving a point must hash, assuming that each changed block lies in a different chunk. */
+/**
+ * Estimates the bytes that must be hashed to turn a recovery point's deltas into images, assuming that each changed
+ * block lies in a different chunk.
+ */
 function bytesToHash(point: Disks): number {
   const ofDisks = point.disks.map(({ bytes }, slot) =>
     Math.min(bytes, (bytesOf(chainOf(point, slot).slice(1)) / BLOCK_BYTES) * CHUNK_BYTES),

@@ -9,7 +9,7 @@ import { superseded } from './automatic-points.ts'
 import type { Holding } from './holdings.ts'
 
 /**
- * Returns the points whose lifetime has ended.
+ * Returns the recovery points whose lifetime has ended.
  * @param holdings The points of one VM, the oldest first.
  * @param keep The VM's current retention rule, if the VM runs on this host and has one. It overrides the stored
  * lifetimes of scheduled points.

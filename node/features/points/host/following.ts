@@ -66,7 +66,8 @@ export const SNAPSHOT_OFFERS: Loop<Context & { points: { holdings: Holdings } }>
     )
     // The snapshots of a VM that was deleted elsewhere stay here.
     if (!offer.ok && offer.failure.code !== 'NOT_FOUND') refuse(offer.failure)
-    // The pause ends early if the VM comes back, because the VM may leave again at once.
+    // The pause before the VM's snapshots are offered to its new host again ends early if the VM comes back, because
+    // the VM may leave again at once.
     yield* poll(OFFER_MS, () => vms.grantOf(vm), 1_000)
   },
 }

@@ -7,9 +7,8 @@ import type { VmSpec } from '../../../vm/spec.ts'
 import { keptUuid } from '../../../vm/uuid.ts'
 
 /**
- * Returns the fork's spec. Values that were derived from the old id are written out, so that the guest finds the same
- * NICs and cloud-init sees the same instance.
- *
+ * Returns the spec of a fork, a VM that replaces another VM under a new id. Values that were derived from the old id
+ * are written out, so that the guest finds the same NICs and cloud-init sees the same instance.
  * @param names The names of the VMs at the fork's site. Dependencies on other VMs are dropped.
  */
 export function forkedSpec(

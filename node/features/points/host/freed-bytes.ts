@@ -1,7 +1,7 @@
 /**
- * Estimates the bytes that deleting a point would free on this peer, by counting the chunks that no related image has
- * at the same offset. The same content may also lie at another offset, so the result is an upper bound. It only
- * compares manifests, and reads no chunk.
+ * Estimates the bytes that deleting a recovery point would free on this peer, by counting the chunks that no related
+ * image has at the same offset. The same content may also lie at another offset, so the result is an upper bound. It
+ * only compares manifests, and reads no chunk.
  */
 import type { ChunkId, ImageId } from '../../../../protocols/ids.ts'
 import { LOOKUP_IDS } from '../../../../migration/availability/missing-chunks.ts'

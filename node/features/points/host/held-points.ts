@@ -13,17 +13,18 @@ export const milliseconds = integer(0, 2 ** 52)
 const holdingShape = record({
   point,
   /**
-   * The reason why this peer holds the point. An `own` point was made by the VM's host, and is deleted with the VM. A
-   * `kept` point ends with the kept copy named `copy`. For `replica`, see replica-receiver.ts.
+   * The reason why this peer holds the recovery point. An `own` point was made by the VM's host, and is deleted with
+   * the VM. A `kept` point ends with the disks that stayed on this host after the VM left, which `copy` names. For
+   * `replica`, see replica-receiver.ts.
    */
   role: oneOf('own', 'replica', 'kept'),
-  /** The time at which the point was stored, on the clock of `Holdings.uptimeMs`. */
+  /** The time at which the recovery point was stored, on the clock of `Holdings.uptimeMs`. */
   storedMs: milliseconds,
-  /** The point's lifetime. Without it, the point is kept until an operator deletes it. */
+  /** The recovery point's lifetime. Without it, the point is kept until an operator deletes it. */
   keepMs: optional(milliseconds),
   copy: optional(text(256)),
   /**
-   * Whether the point's volumes that a recovered log had lost have been registered again
+   * Whether those of the recovery point's volumes that a recovered log had lost have been registered again
    * (node/features/volumes/host-volumes.ts).
    */
   isSalvaged: optional(boolean),
@@ -32,17 +33,17 @@ export type Holding = Of<typeof holdingShape>
 export const holdingRecord = codec('point', holdingShape)
 
 export class HeldPoints {
-  /** The newest `storedMs` among the records that were loaded from the store. */
+  /** The newest `storedMs` among the records of recovery points that were loaded from the store. */
   lastStoredMs = 0
   /** The recovery points made of kept copies, the disks that stay on a host after their VM has left. */
   readonly ofCopies = new Set<Holding>()
   readonly snapshots = new Set<Holding>()
   readonly withChains = new Set<Holding>()
-  /** The points of each VM, the oldest first. Every change makes a new array. */
+  /** The recovery points of each VM, the oldest first. Every change makes a new array. */
   readonly #byVm = new Map<VmId, Holding[]>()
   /**
-   * The reference counts of each image by VM name, not counting the points of kept copies. Most images belong to a
-   * single point, and then only the VM's name is stored.
+   * The reference counts of each image by VM name, not counting the recovery points of disks that were kept after their
+   * VM left. Most images belong to a single recovery point, and then only the VM's name is stored.
    */
   readonly #users = new Map<ImageId, string | Map<string, number>>()
 
@@ -63,13 +64,13 @@ export class HeldPoints {
     return this.#byVm.get(vm) ?? []
   }
 
-  /** Returns the names of the VMs whose points use this image. */
+  /** Returns the names of the VMs whose recovery points use this image. */
   usersOf(image: ImageId): string[] {
     const users = this.#users.get(image)
     return typeof users === 'string' ? [users] : [...(users?.keys() ?? [])]
   }
 
-  /** Adds a point, and replaces an earlier record of the same point. */
+  /** Adds a recovery point, and replaces an earlier record of the same point. */
   put(added: Holding): void {
     const { id, vm } = added.point
     const holding = this.#admit(added)
@@ -94,7 +95,7 @@ export class HeldPoints {
     return holding
   }
 
-  /** Removes the given points from the indexes, and returns the VM's remaining points. */
+  /** Removes the given recovery points from the in-memory indexes, and returns the VM's remaining points. */
   #release(vm: VmId, ids: ReadonlySet<string>): Holding[] {
     for (const holding of this.of(vm).filter((each) => ids.has(each.point.id))) {
       this.ofCopies.delete(holding)
@@ -128,8 +129,8 @@ const placeOf = (holding: Holding, all: readonly Holding[]): number =>
   all.findLastIndex((each) => comparePoints(each.point, holding.point) <= 0) + 1
 
 /**
- * Returns a copy of a point that shares its equal field values with `like`. A field that differs is copied, because a
- * decoded string keeps its whole message in memory.
+ * Returns a copy of a recovery point that shares its equal field values with `like`. A field that differs is copied,
+ * because a decoded string keeps its whole message in memory.
  */
 function sharing(original: Point, like: Point | undefined): Point {
   const shared: Record<string, unknown> = { ...original }

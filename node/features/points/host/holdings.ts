@@ -37,7 +37,7 @@ const putOf = (holding: Holding): Op => ({
 type Ports = {
   readonly clock: Clock
   readonly store: Store
-  /** The records of points, if they were read while the store was opened. */
+  /** The records of this peer's recovery points, if they were read while the store was opened. */
   readonly heldPoints?: HeldPoints | undefined
   /** Deletes these images unless something else refers to them. */
   readonly discard: (images: readonly ImageId[]) => void
@@ -46,11 +46,11 @@ type Ports = {
 export class Holdings {
   readonly #ports: Ports
   readonly #held: HeldPoints
-  /** The points whose record is being written or deleted. */
+  /** The recovery points whose record is being written or deleted. */
   readonly #inProgress = new Set<Point>()
   /**
-   * The number and lineage of each VM's newest deleted point. Other peers may still hold that point, so its number is
-   * not used again.
+   * The number and ancestors of each VM's newest deleted recovery point. Other peers may still hold that point, so its
+   * number is not used again.
    */
   readonly #deleted = new Map<VmId, Last>()
   readonly #zeroMs: number
@@ -67,12 +67,15 @@ export class Holdings {
     this.#zeroMs = ports.clock.nowMs() - Math.max(this.#held.lastStoredMs, ...saved)
   }
 
-  /** Returns the total time for which this peer has run while it held points, across restarts. */
+  /** Returns the total time for which this peer has run while it held recovery points, across restarts. */
   uptimeMs(): number {
     return Math.round(this.#ports.clock.nowMs() - this.#zeroMs)
   }
 
-  /** Writes the uptime without a sync. If the write is lost, points only stay longer. */
+  /**
+   * Writes this peer's total uptime, by which recovery points age, without a sync. If the write is lost, the points are
+   * only kept longer.
+   */
   saveUptime(): void {
     const value = uptimeRecord.encode({ ms: this.uptimeMs() })
     this.#ports.store.write([{ kind: 'put', key: UPTIME, value }], false, () => {})
@@ -82,12 +85,12 @@ export class Holdings {
     return this.#held.vms()
   }
 
-  /** Returns the points of a VM, the oldest first. */
+  /** Returns the recovery points of a VM, the oldest first. */
   of(vm: VmId): readonly Holding[] {
     return this.#held.of(vm)
   }
 
-  /** Returns the number and the lineage for the next point of a VM in this epoch. */
+  /** Returns the number and the lineage for the next recovery point of a VM in this ownership epoch. */
   nextPlace(vm: VmId, epoch: Epoch): Pick<Point, 'lineage' | 'number'> {
     const before = this.of(vm).findLast(({ point }) => compareEpochs(point.epoch, epoch) === 0)?.point
     const deleted = this.#deleted.get(vm)
@@ -97,7 +100,7 @@ export class Holdings {
     return { lineage: lineageAfter(before), number: (before?.number ?? 0) + 1 }
   }
 
-  /** Forgets the numbers of deleted points for VMs that have left this host. */
+  /** Forgets the sequence numbers of deleted recovery points for VMs that have left this host. */
   forgetDeleted(isGone: (vm: VmId) => boolean): void {
     for (const vm of this.#deleted.keys().filter(isGone)) {
       this.#deleted.delete(vm)
@@ -111,7 +114,8 @@ export class Holdings {
    */
   spend({ id, vm }: Pick<Point, 'id' | 'vm'>): void {
     const holding = this.find({ id, vm })
-    // A point that is being deleted must not be written again.
+    // A recovery point with an operation in progress is skipped, because a point that is being deleted must not be
+    // written again.
     if (holding === undefined || this.#inProgress.has(holding.point)) return
     if (isAutomatic(holding)) this.add({ ...holding, keepMs: 0 }, () => {})
   }
@@ -125,12 +129,13 @@ export class Holdings {
   }
 
   /**
-   * Replaces the points of a VM with another representation of the same content, and deletes the images that they do
-   * not need any more. The ages of the points do not change.
+   * Replaces the recovery points of a VM with another representation of the same content, and deletes the images that
+   * they do not need any more. The ages of the points do not change.
    */
   rewrite(vm: VmId, change: (point: Point, ageMs: number) => Point, done: Done<void>): void {
     const busy = new Set([...this.#inProgress].map(({ id }) => id))
-    // A point that is being deleted must not be written again.
+    // Recovery points with an operation in progress are skipped, because a point that is being deleted must not be
+    // written again.
     const free = this.of(vm).filter(({ point }) => !busy.has(point.id))
     const changed = free.map(({ point, storedMs }) => change(point, this.uptimeMs() - storedMs))
     const before = free.filter(({ point }, at) => changed[at] !== point)
@@ -148,7 +153,10 @@ export class Holdings {
     })
   }
 
-  /** Stores a point. It replaces an earlier record of the same point, except that only a replica can replace a replica. */
+  /**
+   * Stores a recovery point. It replaces an earlier record of the same point, except that only a replica can replace a
+   * replica.
+   */
   add(terms: Omit<Holding, 'storedMs'>, done: Done<void>): void {
     const holding = { ...terms, storedMs: this.uptimeMs() }
     const { id, vm } = holding.point
@@ -160,7 +168,7 @@ export class Holdings {
     })
   }
 
-  /** Deletes points of one VM, and the images that only they have used. */
+  /** Deletes recovery points of one VM, and the images that only they have used. */
   remove(vm: VmId, points: readonly Point[], done: Done<void>): void {
     const ids = new Set(points.map(({ id }) => id))
     const ops = [...ids].map((id): Op => ({ kind: 'del', key: key('point', vm, id) }))
@@ -177,7 +185,8 @@ export class Holdings {
     }
     this.#write(points, ops, (outcome) => {
       if (outcome.ok) {
-        // A point may have been rewritten since the caller has read it.
+        // The recovery points are looked up again, because a point may have been rewritten since the caller has read
+        // it.
         const held = this.of(vm).flatMap(({ point }) => (ids.has(point.id) ? [point] : []))
         this.#held.delete(vm, ids)
         this.#ports.discard([...points, ...held].flatMap(imagesIn))
@@ -186,7 +195,10 @@ export class Holdings {
     })
   }
 
-  /** Returns the points of kept copies, which have the role `kept`. */
+  /**
+   * Returns the recovery points that were made of kept copies (disks that stayed here after their VM left). They have
+   * the role `kept`.
+   */
   ofCopies(): Holding[] {
     return [...this.#held.ofCopies]
   }
@@ -199,12 +211,18 @@ export class Holdings {
     return [...new Set([...this.#held.withChains].map(({ point }) => point.vm))]
   }
 
-  /** Returns the names of the VMs whose points use this image, not counting the points of kept copies. */
+  /**
+   * Returns the names of the VMs whose recovery points use this image, not counting the points of disks that were kept
+   * after their VM left.
+   */
   usersOf(image: ImageId): string[] {
     return this.#held.usersOf(image)
   }
 
-  /** Describes the points that use an image, by snapshot name or by time. It reads all points of the VMs concerned. */
+  /**
+   * Describes the recovery points that use an image, by snapshot name or by time. It reads all points of the VMs
+   * concerned.
+   */
   describeUsers(image: ImageId): string[] {
     const names = this.usersOf(image)
     return this.vms()
@@ -218,8 +236,9 @@ export class Holdings {
   }
 
   /**
-   * Returns the image references that `usersOf` does not cover, and those of each VM's newest point. The point of a
-   * kept copy counts as part of that copy, so that deleting the copy frees both.
+   * Returns the image references that `usersOf` does not cover, and those of each VM's newest recovery point. The point
+   * of a kept copy (disks that stayed here after their VM left) counts as part of that copy, so that deleting the copy
+   * frees both.
    */
   references(copies: readonly string[]): Reference[] {
     const newest = this.vms().flatMap(

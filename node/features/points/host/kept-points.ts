@@ -39,7 +39,10 @@ type Ports = Stores & {
   readonly vms: Pick<Vms, 'grantOf'>
 }
 
-/** The lifetime of a kept copy's point once its VM has continued from that state and the copy's files are deleted. */
+/**
+ * The lifetime of a recovery point that was made from disks that were set aside (a kept copy), once its VM has
+ * continued from that state and the files of those disks are deleted.
+ */
 const SUPERSEDED_MS = 7 * 86_400_000
 /**
  * The delay before the disks that a move has left are read, so that the CPU stays free for that move or for a move
@@ -51,7 +54,10 @@ const SETTLE_MS = 10_000
  * those disks stays lost until an attempt succeeds.
  */
 const RETRY_MS = [10_000, 300_000] as const
-/** The polling interval of the loop. Polling is needed, because the driver does not announce a new kept copy. */
+/**
+ * The polling interval of the loop that makes recovery points of disks that were set aside. Polling is needed, because
+ * the driver does not announce such disks.
+ */
 const REST = { restMs: 1_000 }
 
 export const KEPT_POINTS: Loop<{ points: { kept: KeptPoints }; vms: Vms }> = {
@@ -69,7 +75,10 @@ export class KeptPoints {
   readonly #ports: Ports
   readonly #holdings: Holdings
   readonly #capturer: Capturer
-  /** The backoff of each kept copy, keyed by its name. `why` describes its last failure. */
+  /**
+   * The backoff for making a recovery point of each kept copy (a VM's disks that were set aside), keyed by the copy's
+   * name. `why` describes its last failure.
+   */
   readonly #waits = new Map<string, { untilMs: number; why?: string; failures?: number }>()
 
   constructor(ports: Ports, holdings: Holdings, capturer: Capturer) {
@@ -79,8 +88,8 @@ export class KeptPoints {
   }
 
   /**
-   * Returns `running` while disks that a restore has replaced have yet to become a point, or the reason why that has
-   * failed.
+   * Returns `running` while disks that a restore has replaced have yet to become a recovery point, or the reason why
+   * that has failed.
    */
   conversionOf(vm: VmId): 'running' | { readonly why: string } | undefined {
     const copy = this.#ports.drivers.disks.keptCopies().find((each) => each.vm === vm && isReplaced(each))
@@ -93,7 +102,10 @@ export class KeptPoints {
     return this.#waits.values().some(({ why }) => why !== undefined)
   }
 
-  /** Performs the next due step: removes an obsolete point, makes a point of a kept copy, or deletes a copy's files. */
+  /**
+   * Performs the next due step: removes an obsolete recovery point, makes a recovery point of a kept copy (disks that a
+   * move or a restore has set aside), or deletes such a copy's files.
+   */
   *advance(): Routine<Rest | void> {
     const { clock, drivers, events } = this.#ports
     const copies = drivers.disks.keptCopies()
@@ -129,7 +141,8 @@ export class KeptPoints {
     const { drivers, vms } = this.#ports
     if (isReplaced(copy) || this.#holdingOf(copy) === undefined) return true
     const isBack = vms.grantOf(copy.vm) !== undefined && lookUpDisks(drivers.disks, copy.vm) === 'present'
-    // Copies of older releases have no epoch, and keep the order of their dates.
+    // Kept copies (disks that a VM has left on this host) from older releases have no epoch, so the sort leaves them in
+    // the order of their dates.
     const newest = all
       .filter(({ vm }) => vm === copy.vm)
       .sort((a, b) => (a.point && b.point ? compareEpochs(a.point.epoch, b.point.epoch) : 0))
@@ -160,8 +173,8 @@ export class KeptPoints {
   }
 
   /**
-   * Builds the record for a kept copy of an older release, which stored no spec with it. The VM's current spec is used,
-   * because the set of a VM's disks never changed in those releases.
+   * Builds the record for a kept copy (disks that stayed here after their VM left) of an older release, which stored no
+   * spec with it. The VM's current spec is used, because the set of a VM's disks never changed in those releases.
    */
   *#guessRecord({ name, vm }: KeptCopy): Routine<NonNullable<KeptCopy['point']>> {
     // The epoch is parsed from the copy's name. An unknown epoch, or an epoch of a recovered group, counts as the
@@ -175,7 +188,10 @@ export class KeptPoints {
 
 const isReplaced = ({ point }: KeptCopy): boolean => point?.cause === 'replaced'
 
-/** Derives a point's id from its kept copy. The id is the same after a restart, so that a copy becomes only one point. */
+/**
+ * Derives a recovery point's id from its kept copy (the disks that a move or a restore has set aside). The id is the
+ * same after a restart, so that a copy becomes only one point.
+ */
 function idOf({ atMs, name }: KeptCopy): string {
   const digest = hash('sha256', `${name} ${atMs}`, 'buffer')
   let at = 0

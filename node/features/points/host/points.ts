@@ -63,7 +63,7 @@ type Ports = Omit<CapturerPorts, 'forReplicas' | 'mayUseDeltas' | 'revisionOf' |
     readonly discard: (images: readonly ImageId[]) => void
   }
 
-/** The number of VMs whose expired points are found in one turn of the event loop, and deleted with one fsync. */
+/** The number of VMs whose expired recovery points are found in one turn of the event loop, and deleted with one fsync. */
 const EXPIRING_AT_ONCE = 8
 
 export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
@@ -120,8 +120,8 @@ export class Points {
   }
 
   /**
-   * Returns the protection status of a VM of this host, for operators. A failure to make points takes precedence,
-   * because it makes the replicas late too.
+   * Returns the protection status of a VM of this host, for operators. A failure to make recovery points takes
+   * precedence, because it makes the replicas late too.
    */
   marksOf(vm: VmId): VmMarks {
     const failure = this.schedule.failureOf(vm)
@@ -176,7 +176,7 @@ export class Points {
   }
 
   /**
-   * Deletes the automatic points that are of no further use.
+   * Deletes the automatic recovery points that are of no further use.
    * @param force Whether to also delete automatic points that may be in use, or may be the last copy of their data.
    */
   *deleteSpare(force: boolean): Routine {
@@ -186,7 +186,7 @@ export class Points {
     }
   }
 
-  /** Returns the images that no point would use after `deleteSpare`, each with the name of its VM. */
+  /** Returns the images that no recovery point would use after `deleteSpare`, each with the name of its VM. */
   spareImages(force: boolean): Map<ImageId, string> {
     const spare = new Set(this.holdings.vms().flatMap((vm) => this.#spareOf(vm, force)))
     const images = new Map(
@@ -209,7 +209,7 @@ export class Points {
 
   /**
    * Returns whether a VM was deleted in the normal way. A VM that was deleted without its host has a name in its
-   * tombstone. It does not count, so that its points stay like its disks.
+   * tombstone. It does not count, so that its recovery points are kept, as its disks are.
    */
   isDeleted(vm: VmId): boolean {
     const { tombstones = [] } = this.#ports.agreement.site.state

@@ -1,6 +1,6 @@
 /**
- * Builds the forms in which a host offers a point that has deltas: as the deltas since the previous point (a step), as
- * several steps joined into one, or as full images.
+ * Builds the forms in which a host offers a recovery point that has deltas (changed blocks) as a replica: as the deltas
+ * since the previous point (a step), as several steps joined into one, or as full images.
  */
 import assert from 'node:assert/strict'
 import type { DiskImage } from '../../../../protocols/disk-state.ts'
@@ -35,9 +35,8 @@ export function asStep(point: Point, step: Step | undefined): Form {
 }
 
 /**
- * Returns the form of a point for a holder that has missed the previous point. A block that was written in several of
- * the missed points is sent only once.
- *
+ * Returns the form (joined deltas or full images) in which a recovery point is sent to a replica holder that has missed
+ * the previous point. A block that was written in several of the missed points is sent only once.
  * @param fromId The id of the point that the holder has, or `undefined` if the holder needs full images.
  * @param kept Keeps the images of the form until it is disposed of.
  */

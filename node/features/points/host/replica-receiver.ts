@@ -47,8 +47,8 @@ type Offer = Params<'replica.offer'>
 /** A check that runs after the download and before the point's record is written. */
 type Check = () => Routine
 /**
- * The download of one replica. A failed download is kept until the host repeats its offer, so that the host receives
- * the error.
+ * The download of one replica. A failed download is kept until the VM's host offers the recovery point again, so that
+ * the offering host receives the error.
  */
 type Arrival = {
   readonly point: Point
@@ -71,8 +71,8 @@ export class ReplicaReceiver {
   readonly #holdings: Holdings
   readonly #arrivals = new Map<VmId, Arrival>()
   /**
-   * The images of each VM's unfinished downloads. The next point shares most of their chunks, so they are kept until
-   * that point is stored.
+   * The images of each VM's unfinished replica downloads. The VM's next recovery point shares most of their chunks, so
+   * they are kept until that point is stored.
    */
   readonly #abandoned = new Map<VmId, ImageId[]>()
   readonly #resolver: Resolver
@@ -86,8 +86,8 @@ export class ReplicaReceiver {
   }
 
   /**
-   * Downloads an offered point, and answers within REPLICA_ANSWER_MS whether it is stored. The host repeats its offer
-   * until the point is stored.
+   * Downloads a recovery point that a VM's host offers as a replica, and answers within REPLICA_ANSWER_MS whether it is
+   * stored. The host repeats its offer until the point is stored.
    */
   *offer(offer: Offer, check: Check): Routine<Answer<'replica.offer'>> {
     const { point, step, vm } = offer
@@ -96,8 +96,8 @@ export class ReplicaReceiver {
     refuseIf(held === undefined ? this.#refusal(offer) : invalid('a point of another peer'))
     const known = this.#arrivals.get(vm)
     if (known?.point.id !== point.id && known !== undefined && isRunning(known)) {
-      // The earlier download is cancelled, and only the next offer starts the new one. So two points of a VM are never
-      // stored at once.
+      // The download of the earlier replica is cancelled, and only the next offer from the VM's host starts the new
+      // download. So two recovery points of a VM are never being stored at once.
       known.cancellation.abort()
       return { isStored: false }
     }
@@ -125,7 +125,10 @@ export class ReplicaReceiver {
     return fits && hasRoomForStep(before) && !imagesIn(before).some(isDamaged) ? before : undefined
   }
 
-  /** Returns why an offer is refused. A refusal that is caused by this peer's stale log ends once the log has caught up. */
+  /**
+   * Returns why a recovery point that a host offers as a replica is refused. A refusal that is caused by this peer's
+   * stale log ends once the log has caught up.
+   */
   #refusal({ point, step, vm }: Offer): Failure | undefined {
     const { mesh, site } = this.#ports.agreement
     if (point.vm !== vm || point.snapshot !== undefined) return invalid('a scheduled point of that VM')
@@ -173,8 +176,8 @@ export class ReplicaReceiver {
   }
 
   /**
-   * @returns False if the offered point consists of deltas, and the replica that they build on has turned out to be
-   * incomplete.
+   * Downloads an offered recovery point and stores it as a replica.
+   * @returns False if the point consists of deltas, and the replica that they build on has turned out to be incomplete.
    */
   *#receive(offer: Offer, check: Check, { signal }: AbortController): Routine<boolean> {
     const { host, point, step, vm } = offer
@@ -211,8 +214,8 @@ export class ReplicaReceiver {
   }
 
   /**
-   * Returns the VM's newest point on this peer. That point is first hashed into whole images if it has deltas for a
-   * disk that is offered as an image, so that only the differences are downloaded.
+   * Returns the VM's newest recovery point on this peer. That point is first hashed into whole images if it has deltas
+   * for a disk that the VM's host offers as an image, so that only the differences are downloaded.
    */
   *#earlierPoint({ step, vm }: Offer): Routine<Point | undefined> {
     const newest = this.#holdings.of(vm).at(-1)?.point

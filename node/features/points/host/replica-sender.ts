@@ -55,8 +55,8 @@ export type SenderPorts = Pick<CapturerPorts, 'drivers' | 'use'> & {
 }
 
 /**
- * The record that a holder has stored a point. It is kept on disk, so that a host that restarts while it is cut off
- * still knows the replica's age.
+ * The record that another peer has stored a recovery point as a replica. It is kept on disk, so that a host that
+ * restarts while it is cut off still knows the replica's age.
  */
 const receiptShape = record({
   vm: vmId,
@@ -64,7 +64,7 @@ const receiptShape = record({
   holder: peerId,
   point: ulid,
   atMs: integer(0, 2 ** 48),
-  /** The time at which the point was made, on the clock of `uptimeMs`. */
+  /** The time at which the recovery point was made, on the clock of `uptimeMs`. */
   madeMs: integer(0, 2 ** 52),
   images: text(2_048, 0),
   wasOff: boolean,
@@ -79,15 +79,24 @@ type Stream = {
   receipt: Receipt | undefined
   holder: PeerId | undefined
   isSending: boolean
-  /** The point that was resolved into images for the holder. The field is cleared once the holder has stored any point. */
+  /**
+   * The recovery point whose deltas were turned into whole images for the peer that holds the replica. The field is
+   * cleared once that peer has stored any recovery point.
+   */
   resolved?: { readonly id: string; readonly atMs: number } | undefined
   notBeforeMs: number
   /** The time at which the holder last confirmed that it still has the recovery point that it last stored. */
   confirmedMs: number
-  /** The last time at which the holder had all data of the VM, or else the time at which replication began. */
+  /**
+   * The last time at which the peer that holds the replica had all data of the VM, or else the time at which
+   * replication began.
+   */
   completeMs: number | undefined
   failures: number
-  /** The current failure. `sinceMs` is Infinity if the holder is not to blame for it. */
+  /**
+   * The current failure of the replication. `sinceMs` is Infinity if the peer that holds the replica is not to blame
+   * for it.
+   */
   failure: (Reason & { readonly sinceMs: number }) | undefined
   /**
    * Whether no peer of the mesh matches the target. The replica then counts as late at once, because waiting for the
@@ -99,16 +108,19 @@ type Stream = {
 
 const RETRY_MS_MIN = 1_000
 const RETRY_MS_MAX = 10_000
-/** The pause before the next offer after the holder has answered that the point is not stored yet. */
+/**
+ * The pause before a recovery point is offered again, after the peer that holds the replicas has answered that the
+ * point is not stored yet.
+ */
 const AGAIN_MS = 100
 /**
- * The interval at which an unchanged point, such as that of a stopped VM, is offered again in case the holder has lost
- * its replica.
+ * The interval at which an unchanged recovery point, such as that of a stopped VM, is offered again in case the peer
+ * that holds its replica has lost it.
  */
 const CONFIRM_MS = 60_000
 /**
- * The time of failures after which another peer of the site becomes the holder. The new holder may need all data again,
- * so the time allows for a reboot of the old holder.
+ * How long replication to a peer must have failed before another peer of its site becomes the replica's holder. The new
+ * holder may need all data again, so the time allows for a reboot of the old holder.
  */
 const CHANGE_HOLDER_MS = 10 * 60_000
 /**
@@ -116,7 +128,10 @@ const CHANGE_HOLDER_MS = 10 * 60_000
  * interruption, it is worth hashing the newest point instead.
  */
 const UNFINISHED_MS = 5 * 60_000
-/** The timeout of an offer. The offer and its answer may queue behind bulk data on a slow link. */
+/**
+ * The timeout for offering a recovery point to a peer that holds replicas. The offer and its answer may queue behind
+ * bulk data on a slow link.
+ */
 const OFFER_MS = REPLICA_ANSWER_MS + 10_000
 
 export class ReplicaSender {
@@ -147,7 +162,10 @@ export class ReplicaSender {
     this.#runner.stop()
   }
 
-  /** Starts the offers that are due, and checks which replicas are late. It is called every second. */
+  /**
+   * Starts the offers of recovery points to replica holders that are due, and checks which replicas are late. It is
+   * called every second.
+   */
   update(): void {
     const grants = this.#ports.vms.grants().filter(({ deleting }) => !deleting)
     const here = new Set(grants.map(({ vm }) => vm))
@@ -176,8 +194,8 @@ export class ReplicaSender {
   }
 
   /**
-   * Returns the disks of a point that both this host and the destination of a move have. For a move to another site, a
-   * holder anywhere in that site counts.
+   * Returns the disks of a recovery point that both this host and the destination of a move have. For a move to another
+   * site, a replica on any host of that site counts.
    */
   sharedDisks(vm: VmId, to: { readonly site: string; readonly host: PeerId }): DiskState | undefined {
     const { agreement, site } = this.#ports
@@ -187,8 +205,8 @@ export class ReplicaSender {
       receipt && isThere(receipt.holder) ? [receipt.point] : [],
     )
     const point = this.#holdings.of(vm).findLast((each) => ids.includes(each.point.id))?.point
-    // The images of a point that is stored as deltas are not known yet. The move begins with a capture, whose chunks
-    // the holder finds once it has hashed those deltas into whole images.
+    // The images of a recovery point that is stored as deltas are not known yet. The move begins by capturing the VM's
+    // disks, and the replica's holder finds the captured chunks once it has hashed those deltas into whole images.
     return point?.chains === undefined ? point?.disks : []
   }
 
@@ -207,8 +225,8 @@ export class ReplicaSender {
   #open(vm: VmId, target: string): Stream {
     const receipt = this.#recovered.find((each) => each.vm === vm && each.target === target)
     this.#recovered = this.#recovered.filter((each) => each !== receipt)
-    // A VM that was off at its last point counts as fully replicated for now. Its next point shows whether it has
-    // changed.
+    // A VM that was off at its last recovery point counts as fully replicated for now. Its next recovery point shows
+    // whether it has changed.
     const isOpen = receipt === undefined || receipt.wasOff
     return {
       vm,
@@ -248,7 +266,8 @@ export class ReplicaSender {
     const spent = this.#ports.spentOn(holder)
     if (spent !== undefined) return this.#fail(stream, { code: 'BUDGET_SPENT', site: spent })
     stream.isSending = true
-    // The images are held, because the point may expire on this host during a long transfer.
+    // The recovery point's images are protected from deletion, because the point may expire on this host during a long
+    // transfer.
     const images = imagesIn(newest.point)
     const use = this.#ports.use(...images)
     this.#runner.run(this.#offer(stream, holder, newest, rule), () => {
@@ -259,8 +278,9 @@ export class ReplicaSender {
   }
 
   /**
-   * Returns the point that was resolved for the holder and should be offered again after an interruption. Otherwise a
-   * flapping link might be up only while the next point is being resolved.
+   * Returns the recovery point whose disk images were already computed from deltas for the replica's holder, and that
+   * should be offered again after an interruption. Otherwise a flapping link might be up only while the next point's
+   * images are being computed.
    */
   #unfinished({ resolved, vm }: Stream, { epoch }: Grant): Holding | undefined {
     if (resolved === undefined) return undefined
@@ -275,8 +295,8 @@ export class ReplicaSender {
   }
 
   /**
-   * Wakes a sleeping holder, whose site may not know that a rule needs it. This also stops a sleep that has only just
-   * begun.
+   * Wakes a sleeping peer that should hold a VM's replicas, because its site may not know that the VM's replication
+   * rule needs it. This also stops a sleep that has only just begun.
    */
   #wake(stream: Stream, holder: PeerId, vm: string): void {
     const { rpc, self } = this.#ports
@@ -292,8 +312,8 @@ export class ReplicaSender {
   }
 
   /**
-   * Chooses the holder for the next offer. A failing holder is replaced after CHANGE_HOLDER_MS, or at its first failure
-   * if it has no point yet.
+   * Chooses the peer to which the next recovery point is offered as a replica. A failing peer is replaced after
+   * CHANGE_HOLDER_MS, or at its first failure if it holds no recovery point yet.
    */
   #holderOf({ failure, holder = '', receipt }: Stream, peers: readonly PeerId[]): PeerId {
     const at = peers.indexOf(holder)
@@ -302,7 +322,7 @@ export class ReplicaSender {
     return peers[at < 0 ? 0 : (at + Number(isGivenUp)) % peers.length] as PeerId
   }
 
-  /** Repeats the offer until the holder has stored the point, or fails. */
+  /** Offers a recovery point to the peer `holder` repeatedly until that peer has stored it, or fails. */
   *#offer(stream: Stream, holder: PeerId, holding: Holding, rule: Protection): Routine {
     const { point } = holding
     const everyMs = historyMsOf(rule)
@@ -317,13 +337,15 @@ export class ReplicaSender {
       const isOfEarlierVersion = !answer.ok && answer.failure.code === 'UNSUPPORTED'
       const refusal = answer.ok ? answer.value.refusesStep : undefined
       if (form.step !== undefined && (isOfEarlierVersion || refusal !== undefined)) {
-        // A holder that also refuses the joined deltas of the points that it has missed gets whole images.
+        // If the replica's holder also refuses the joined deltas of the recovery points that it has missed, it gets
+        // whole images.
         const from = form.step.after === point.step?.after ? refusal?.from : undefined
         const next = yield* attempt(formFrom(sources, point, from, joined))
         if (!next.ok) return this.#fail(stream, next.failure, this.#ports.self)
         form = next.value
-        // The time for which a point with whole images is offered again counts from its first offer, so that a point
-        // that cannot be delivered gives way to newer points.
+        // A recovery point whose deltas were hashed into whole images is offered to the replica's holder again for a
+        // limited time. That time counts from its first offer, so that a point that cannot be delivered gives way to
+        // newer points.
         if (form.step === undefined && stream.resolved?.id !== point.id)
           stream.resolved = { id: point.id, atMs: this.#holdings.uptimeMs() }
         continue
@@ -347,8 +369,8 @@ export class ReplicaSender {
     const made = { point: point.id, atMs: point.atMs, madeMs: storedMs, wasOff: point.guest === 'off' }
     if (stream.receipt === undefined) stream.completeMs = undefined
     stream.receipt = { vm, target, holder, ...made, images: contentName(point) }
-    // The record that the holder has stored the point is not synced. If it is lost, the replica only seems older than
-    // it is.
+    // The record that the replica's holder has stored the recovery point is not synced. If it is lost, the replica only
+    // seems older than it is.
     const value = receiptRecord.encode(stream.receipt)
     this.#ports.store.write([{ kind: 'put', key: key('receipt', vm, target), value }], false, () => {})
   }
@@ -358,8 +380,8 @@ export class ReplicaSender {
     const nowMs = this.#holdings.uptimeMs()
     const name = uniqueName(this.#ports.agreement.mesh.state, at ?? '') ?? stream.target
     const { cause, why } = reasonOf(failure)
-    // A used-up budget or a fault of this host is no reason to change the holder, because a new holder would need all
-    // data again.
+    // A used-up traffic budget or a fault of this host is no reason to choose another peer to hold the replica, because
+    // a new holder would need all data again.
     const isHolderBlameless = failure.code === 'BUDGET_SPENT' || at !== stream.holder
     const sinceMs = isHolderBlameless ? Infinity : Math.min(nowMs, stream.failure?.sinceMs ?? nowMs)
     stream.failure = { why: WHY[failure.code]?.(name) ?? why, cause: { ...cause, host: name }, sinceMs }
@@ -394,7 +416,7 @@ export class ReplicaSender {
   }
 }
 
-/** The texts for failures whose standard text would name the holder by its id, or not at all. */
+/** The texts for failures whose standard text would name the peer that holds the replica by its id, or not at all. */
 const WHY: Partial<Record<Failure['code'], (holder: string) => string>> = {
   PEER_UNREACHABLE: (holder) => `${holder} does not answer`,
   TIMEOUT: (holder) => `${holder} does not answer`,

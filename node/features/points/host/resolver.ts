@@ -20,20 +20,26 @@ import { type Holdings, imagesIn } from './holdings.ts'
 
 type Ports = Pick<CapturerPorts, 'clock' | 'discard' | 'drivers' | 'isDamaged' | 'manifests' | 'use'>
 
-/** A point with the full images of its disks. `isDamaged` is true if this peer has lost blocks of those images. */
+/** A recovery point with the full images of its disks. `isDamaged` is true if this peer has lost blocks of those images. */
 export type ResolvedPoint = { readonly point: Point; readonly isDamaged: boolean }
 
 /**
- * The concurrency limit for each priority. Resolving a point takes tens of MiB. The lower limits for moves and
- * background work leave a slot for a takeover.
+ * The concurrency limit for each priority. Computing a recovery point's images from its deltas takes tens of MiB. The
+ * lower limits for moves and background work leave a slot for a takeover.
  */
 const AT_ONCE = { urgent: 3, move: 2, background: 1 }
 type Priority = keyof typeof AT_ONCE
 const TURN_MS = 250
 const WAIT_MS = 60_000
-/** The time for which background work skips a point that has failed to resolve or has turned out to be damaged. */
+/**
+ * The time for which background work skips a recovery point whose images could not be computed from its deltas, or that
+ * has turned out to be damaged.
+ */
 const RETRY_MS = 300_000
-/** The time for which an image that no point has recorded is kept for the caller that has asked for it. */
+/**
+ * The time for which an image that was computed from deltas, and that no recovery point has recorded, is kept for the
+ * caller that has asked for it.
+ */
 const UNRECORDED_MS = 3_600_000
 
 export const POINT_RESOLVING: Loop<{ points: { holdings: Holdings; resolver: Resolver } }> = {
@@ -53,8 +59,8 @@ export class Resolver {
   /** The ids of the recovery points whose deltas could not be hashed into intact images within the last RETRY_MS. */
   readonly #failed = new Set<string>()
   /**
-   * Whether the running hashing of deltas may yield to guests, because no caller has asked for a point since
-   * `resolveDue` started it.
+   * Whether the running hashing of deltas into whole images may yield to guests, because no caller has asked for a
+   * recovery point since `resolveDue` started the hashing.
    */
   #isUnasked = false
 
@@ -63,7 +69,10 @@ export class Resolver {
     this.#holdings = holdings
   }
 
-  /** Returns the point with the images of its disks. Hashing them can take minutes. */
+  /**
+   * Returns the recovery point with whole images of its disks, computed from its deltas. Hashing the disks can take
+   * minutes.
+   */
   *resolve(point: Point, priority: Priority = 'urgent'): Routine<ResolvedPoint> {
     for (;;) {
       const resolved = yield* this.resolveWithin(point, WAIT_MS, priority)
@@ -92,7 +101,10 @@ export class Resolver {
     return outcome && must(outcome)
   }
 
-  /** Resolves the newest point of a VM, so that a download of its disks finds the chunks that this peer has. It never fails. */
+  /**
+   * Computes the disk images of a VM's newest recovery point from its deltas, so that a download of the VM's disks
+   * finds the chunks that this peer has. It never fails.
+   */
   *resolveNewest(vm: VmId, priority: Priority = 'move'): Routine<Point | undefined> {
     const point = this.#holdings.of(vm).at(-1)?.point
     if (point?.chains === undefined || !this.#isPromising(point)) return point
@@ -101,8 +113,8 @@ export class Resolver {
   }
 
   /**
-   * Resolves the VM's oldest due point. One point per call is enough, because resolving it shortens the chains of later
-   * points.
+   * Computes full images from the deltas of the VM's oldest recovery point that is due for that. One point per call is
+   * enough, because its images shorten the delta chains of later points.
    */
   *resolveDue(vm: VmId): Routine {
     const due = dueToResolve(this.#holdings.of(vm), this.#holdings.uptimeMs())

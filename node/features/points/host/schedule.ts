@@ -1,6 +1,7 @@
 /**
- * Makes the points that the rules of this host's VMs ask for. It needs no quorum: the rule is in the VM's grant, or in
- * this peer's copy of the site's state. A failure pauses the points of a VM for a while, but never pauses its guest.
+ * Makes the recovery points that the protection rules of this host's VMs ask for. It needs no quorum: the rule is in
+ * this host's own record of the VM (the grant), or in this peer's copy of the site's state. A failure pauses the
+ * recovery points of a VM for a while, but never pauses its guest.
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
@@ -26,32 +27,35 @@ type Ports = {
 }
 
 type Turn = {
-  /** The earliest time of the next point, whatever the rule says. */
+  /** The earliest time of the VM's next recovery point, whatever its protection rule says. */
   notBeforeMs: number
-  /** The time at which the capture of the VM's newest scheduled point began, on the clock of `uptimeMs`. */
+  /** The time at which the capture of the VM's newest scheduled recovery point began, on the clock of `uptimeMs`. */
   lastMs: number | undefined
   failures: number
   failure: Failure | undefined
-  /** Whether the VM's newest point was made while the VM was off, and the VM has been off since. */
+  /** Whether the VM's newest recovery point was made while the VM was off, and the VM has been off since. */
   isUnchanged: boolean
   /** The value of `vms.copiesOf` at the last update. A change means that the stopped VM's disks may have changed. */
   copies?: number
 }
 
 /**
- * The work of making one point. `isFirst` is true if the VM has no scheduled point on this host, so that everything it
- * has written must be read.
+ * The work of making one recovery point. `isFirst` is true if the VM has no scheduled point on this host, so that
+ * everything it has written must be read.
  */
 type Capture = { readonly isFirst: boolean; run(): Routine }
 
 const TICK_MS = 1_000
 /**
- * The limits for parallel captures, each of which takes 16 MiB. A capture counts against `young` only for its first
- * YOUNG_MS, so that large captures do not block small ones.
+ * The limits for parallel captures of disks for recovery points, each of which takes 16 MiB. A capture counts against
+ * `young` only for its first YOUNG_MS, so that large captures do not block small ones.
  */
 const AT_ONCE = { young: 2, first: 4, all: 8 }
 const YOUNG_MS = 3_000
-/** The minimum pause after a point. It gives a move, which asks for the disks once a second, a chance to get them. */
+/**
+ * The minimum pause after a recovery point is made. It gives a move, which asks for the VM's disks once a second, a
+ * chance to get them.
+ */
 const GAP_MS = 2_000
 const RETRY_MS_MIN = 5_000
 const RETRY_MS_MAX = 300_000
@@ -59,8 +63,8 @@ const RETRY_MS_MAX = 300_000
 const KEEP_MS_MAX = 2 ** 50
 
 /**
- * The loop that makes scheduled points. The pass with the empty key reads all rules, which is too slow for `due`. Each
- * VM that this pass chooses then gets a pass of its own.
+ * The loop that makes scheduled recovery points. Its run with the empty key reads the protection rules of all VMs,
+ * which is too slow for `due`. Each VM that this run chooses then gets a run of its own.
  */
 export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { update(): void } }; vms: Vms }> =
   {
@@ -81,7 +85,7 @@ export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { upda
   }
 
 export class Schedule {
-  /** The VMs whose point is being made, each with its work. */
+  /** The VMs whose recovery point is being made, each with the capture of its disks that is in progress. */
   readonly running = new Map<VmId, Capture & { readonly beganMs: number }>()
   /** The captures that are due. The VM that has waited longest comes first. */
   #due = new Map<VmId, Capture>()
@@ -96,12 +100,12 @@ export class Schedule {
     this.#capturer = capturer
   }
 
-  /** Returns why the last scheduled point of a VM has failed, or `undefined` if it has succeeded. */
+  /** Returns why the last scheduled recovery point of a VM has failed, or `undefined` if it has succeeded. */
   failureOf(vm: VmId): Failure | undefined {
     return this.#turns.get(vm)?.failure
   }
 
-  /** Returns whether the VM has been off since its newest scheduled point. */
+  /** Returns whether the VM has been off since its newest scheduled recovery point. */
   isUnchanged(vm: VmId): boolean {
     return this.#turns.get(vm)?.isUnchanged === true
   }
@@ -110,7 +114,7 @@ export class Schedule {
     return this.#turns.values().some(({ failure }) => failure !== undefined)
   }
 
-  /** Chooses the next points to make. */
+  /** Chooses the next recovery points to make. */
   update(): void {
     const { vms } = this.#ports
     const all = vms.grants().flatMap((grant) => {
@@ -184,8 +188,8 @@ export class Schedule {
     const known = this.#turns.get(vm)
     if (known !== undefined) return known
     const newest = this.#newest(vm)
-    // The age uses the wall clock, so that it includes the time for which this peer was off. At worst a point is made
-    // early.
+    // The newest recovery point's age uses the wall clock, so that it includes the time for which this peer was off. At
+    // worst the next point is made early.
     const ageMs = newest && this.#ports.clock.wallMs() - newest.point.atMs
     const lastMs = newest && Math.min(newest.storedMs, this.#holdings.uptimeMs() - (ageMs ?? 0))
     const turn = { notBeforeMs: 0, lastMs, failures: 0, failure: undefined, isUnchanged: false }

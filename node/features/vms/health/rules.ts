@@ -66,7 +66,7 @@ export type Watch = Kept & {
 
 export type Event =
   | { readonly kind: 'tick' }
-  /** The checks have run. `why` is the reason of the first failed check, or empty if all have passed. */
+  /** The guest's health checks have run. `why` is the reason of the first failed check, or empty if all have passed. */
   | { readonly kind: 'tried'; readonly why: string }
   /** The host has refused to begin the restart. */
   | { readonly kind: 'refused' }

@@ -68,7 +68,10 @@ export class HealthWatcher {
     this.#tasks.stop()
   }
 
-  /** Starts the timer if needed, after a grant or a guest has changed. A host without watched VMs runs no timer. */
+  /**
+   * Starts the timer of the health checks if needed, after a guest or a grant (this host's right to run a VM) has
+   * changed. A host without watched VMs runs no timer.
+   */
   update(): void {
     if (this.#tasks.isStopped) return
     if (this.#watched.size + this.#kept.size === 0 && !this.#ports.vms.grants().some(isWatched)) return
@@ -112,8 +115,9 @@ export class HealthWatcher {
   }
 
   /**
-   * Feeds an event to a VM's state machine.
-   * @param of The watch that the event belongs to. The event is dropped if that watch has been replaced.
+   * Feeds an event to the state machine that watches a VM's health.
+   * @param of The instance of the state machine that the event belongs to. The event is dropped if that instance has
+   * been replaced.
    */
   #feed(vm: VmId, event: Event, of?: Watch): void {
     const { clock, vms } = this.#ports
@@ -152,7 +156,7 @@ export class HealthWatcher {
     const known = this.#watched.get(grant.vm)
     const text = textOf(grant)
     const isSameRule = known === undefined || known.text === text
-    // A restart that has begun continues even if the rule has changed.
+    // A restart of an unhealthy guest that has begun continues even if the VM's health rule has changed.
     if (known?.watch.guest === guest && (isSameRule || known.watch.phase === 'ending')) return known.watch
     const before = isSameRule ? this.#kept.get(grant.vm) : undefined
     const watch = newWatch(guest, before, this.#ports.clock.nowMs())

@@ -10,13 +10,13 @@ import type { DiskSize } from '../../../../../storage/images/merkle.ts'
  * Equal chunks are then stored only once.
  */
 const HASHED_PER_CHANGED_BYTE = 4
-/** A delta is a second copy of its blocks, so it may take only this share of the spare disk space. */
+/** A delta stores a second copy of a disk's changed blocks, so it may take only this share of the spare disk space. */
 const SPARE_SHARE = 0.25
 
 export type DeltaTerms = {
   /**
-   * Chunk ids are always computed if that hashes at most this many bytes, which costs about as much as the rest of a
-   * recovery point.
+   * A disk's chunk ids are always computed, instead of storing a delta, if that hashes at most this many bytes, which
+   * costs about as much as the rest of a recovery point.
    */
   readonly cheapBytes: number
   readonly spareBytes: number
@@ -31,7 +31,10 @@ type Changes = {
   readonly sinceImage: ChangedExtents
 }
 
-/** Returns the layout of the delta to store, or undefined if the chunk ids should be computed instead. */
+/**
+ * Returns the layout of the delta (the changed blocks) that a recovery point stores for a disk, or undefined if the ids
+ * of the disk's chunks should be computed instead.
+ */
 export async function chooseDelta(
   disk: DiskSize,
   { sinceImage, sincePoint }: Changes,

@@ -125,7 +125,10 @@ type FreezeOptions = {
    * an image.
    */
   readonly areSealing?: readonly boolean[]
-  /** Wraps `fix`, the step that fixes the point in time. It is called once everything else is prepared. */
+  /**
+   * Wraps `fix`, the step that sets the moment at which the disks are captured. It is called once everything else is
+   * prepared.
+   */
   readonly around?: (fix: () => Promise<void>) => Promise<void>
 }
 
@@ -300,8 +303,8 @@ export async function releaseDisks(qmp: Qmp): Promise<void> {
 }
 
 /**
- * Rolls back the bitmaps of a freeze that ended without `keep`. Also deletes bitmaps that QEMU could not store, as
- * after a power cut.
+ * Rolls back the dirty bitmaps of a point-in-time view (freeze) of the disks that ended without a call of `keep`. Also
+ * deletes bitmaps that QEMU could not store, as after a power cut.
  */
 async function repairBitmaps(qmp: Qmp, count: number): Promise<Disk[]> {
   const nodes = await nodesOf(qmp)

@@ -23,8 +23,8 @@ export const FINE = { granularity: BLOCK_BYTES }
 export type PointBitmap = {
   readonly name: string
   /**
-   * The number of recovery points made since the overlay was frozen for a merge. It is undefined once a chain of deltas
-   * begins at that merge.
+   * The number of recovery points made since the overlay was frozen to be merged into its backing file. It is undefined
+   * once a chain of deltas (the changed blocks of successive points) begins at that merge.
    */
   readonly pointsSinceFreeze: number | undefined
 }
@@ -38,11 +38,10 @@ export function previousBitmap(top: DiskNode, slot: number, { after }: Series): 
 }
 
 /**
- * Returns the actions that create a new point's bitmap and remove unused bitmaps. They run before the point in time is
- * fixed, so that a write in between counts as a later change.
- *
- * @param isSealing Whether the frozen overlay's image is still being made. If so, only a later point can begin a chain
- * at that image.
+ * Returns the actions that create a new recovery point's dirty bitmap and remove unused bitmaps. They run before the
+ * point in time is fixed, so that a write in between counts as a later change.
+ * @param isSealing Whether the frozen overlay's image is still being made. If so, only a later recovery point can begin
+ * a chain of deltas at that image.
  */
 export function beginningPoint(
   top: DiskNode,
@@ -60,8 +59,8 @@ export function beginningPoint(
 }
 
 /**
- * Returns the actions that copy the previous point's bitmap to DELTA. They run after the point in time is fixed, so
- * that the copy has every earlier write.
+ * Returns the QMP actions that copy the previous recovery point's dirty bitmap to the bitmap DELTA. They run after the
+ * point in time is fixed, so that the copy has every earlier write.
  */
 export function copyingChanges(top: DiskNode, { name }: PointBitmap): Action[] {
   const node = top['node-name']
@@ -71,7 +70,10 @@ export function copyingChanges(top: DiskNode, { name }: PointBitmap): Action[] {
   return [emptying, mergeAction(node, DELTA, [name])]
 }
 
-/** Returns the name that a point's bitmap gets on the new top overlay of a merge, or undefined for any other bitmap. */
+/**
+ * Returns the name that a recovery point's dirty bitmap gets on the new top overlay when the old overlay is frozen for
+ * a merge, or undefined for any other bitmap.
+ */
 export function nameAfterFreeze(name: string): string | undefined {
   if (!name.startsWith(POINT)) return undefined
   return `${name.split(MERGED)[0]}${MERGED}0`

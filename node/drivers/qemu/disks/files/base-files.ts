@@ -41,7 +41,7 @@ import type { OnProgress } from '../../../common/work.ts'
 import type { HeldBases } from '../merging/held-bases.ts'
 import { type BaseProcess, launchBase } from './base-launch.ts'
 
-/** The interval between checks that a writer process still serves its image. */
+/** The interval between checks that the process that writes a disk's base file still serves its image. */
 const CHECK_MS = 1_000
 const RETRY_MS_MAX = 60_000
 const COMPLETE_CHECK_MS = 100
@@ -68,8 +68,8 @@ export class BaseFiles {
   /** The images whose base files a separate process is writing. */
   readonly #watched = new Set<ImageId>()
   /**
-   * The writer processes that were started early and wait for the rest of their image. A promise yields undefined if no
-   * process was started after all.
+   * The processes that were started early to write a backing file, and wait for the rest of its image. A promise yields
+   * undefined if no process was started after all.
    */
   readonly #ahead = new Map<ImageId, Promise<BaseProcess | undefined>>()
 
@@ -90,7 +90,8 @@ export class BaseFiles {
     for (const name of await readdir(this.#folder)) {
       const image = name.slice(0, name.indexOf('.'))
       if (name.endsWith(PARTIAL) && !missing.has(image)) await rm(join(this.#folder, name), { force: true })
-      // An unused base remains if the peer crashed before creating the first disk on it, or after deleting the last.
+      // Unused base files are deleted. Such a file remains if the peer crashed before creating the first disk on it, or
+      // after deleting the last.
       if (name === `${image}.raw` && !this.#isUsed(image)) await this.delete(image)
     }
     for (const image of missing) this.#watch(image)
@@ -196,7 +197,10 @@ export class BaseFiles {
     return this.#watched.size > 0
   }
 
-  /** Gives the base of a merged disk the name of its image. No other disk may use that image. */
+  /**
+   * Names a disk's base (backing) file after the image that it holds since an overlay was merged into it. No other disk
+   * may use that image.
+   */
   async publish(image: ImageId, path: string): Promise<void> {
     await this.delete(image)
     await link(path, this.path(image))
@@ -262,7 +266,7 @@ export class BaseFiles {
       let waitMs = 0
       while (!(await exists(this.path(image)))) {
         await idle(waitMs)
-        // An unreadable folder does not end the watch. The check is retried.
+        // If the folder is unreadable, the wait for the base file continues, and the check is retried.
         if (await this.#isServed(image).catch(() => false)) {
           waitMs = CHECK_MS
           continue

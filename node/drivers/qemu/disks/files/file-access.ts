@@ -78,8 +78,8 @@ export async function accessToRead(path: string, hasRing: boolean): Promise<File
 }
 
 /**
- * Adds files to a running QEMU with io_uring, and retries without io_uring on failure. The probe does not apply,
- * because the running QEMU may differ from the installed version.
+ * Adds files to a running QEMU with io_uring, and retries without io_uring on failure. The probe for io_uring support
+ * does not apply, because the running QEMU may differ from the installed version.
  */
 export async function tryingRing(add: (hasRing: boolean) => Promise<unknown>): Promise<void> {
   if (!isRingAllowed()) return void (await add(false))

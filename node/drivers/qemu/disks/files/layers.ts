@@ -52,13 +52,13 @@ export const progressOf = (layers: Layers | undefined): number =>
 export const contentOf = ({ image, layers }: Layered): ImageId => layers?.content ?? image
 
 /**
- * Returns the image in the disk's base file, or undefined while a merge writes that file. As long as the file holds an
- * image, other disks may be based on it.
+ * Returns the image in the disk's base file, or undefined while an overlay is being merged into that file. As long as
+ * the file holds an image, other disks may be based on it.
  */
 export const baseOf = ({ image, layers }: Layered): ImageId | undefined =>
   layers === undefined ? image : layers.base
 
-/** Returns the images that a disk was made from, if the disk has outgrown them by getting a base of its own. */
+/** Returns the images that a disk was made from, if the disk has outgrown them by getting a backing file of its own. */
 export const outgrownBy = ({
   image,
   layers,

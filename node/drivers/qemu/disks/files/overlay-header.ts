@@ -18,8 +18,8 @@ const EXTENSION_BASE_FORMAT = 0xe279_2aca
 /** The largest write that a disk performs atomically. */
 const SECTOR_BYTES = 512
 /**
- * The two file offsets at which the name of a base may be written. Both lie after everything that QEMU writes in the
- * header.
+ * The two offsets in a qcow2 file at which the name of its backing file may be written. Both lie after everything that
+ * QEMU writes in the header.
  */
 const NAME_PLACES = [2_048, 3_072]
 /**
@@ -34,7 +34,7 @@ type Header = {
   /** The file offset of the last header extension that names a backing format. */
   readonly formatAt: number
   readonly hasDataFile: boolean
-  /** Whether the name of the base lies beyond the part of the file that was read. */
+  /** Whether the backing file's name lies beyond the part of the qcow2 file that was read. */
   readonly isBeyond: boolean
   readonly snapshots: number
 }
@@ -116,7 +116,7 @@ async function headerOf(path: string): Promise<Header | undefined> {
   const from = Number(buffer.readBigUInt64BE(AT.baseOffset))
   const formats: string[] = []
   let formatAt = 0
-  // QEMU reads extensions up to the name of the base.
+  // QEMU reads qcow2 header extensions up to the offset of the backing file's name.
   let at = isOld ? VERSION_2_BYTES : buffer.readUInt32BE(AT.headerLength)
   while (at + 8 <= Math.min(from, CLUSTER_BYTES) && buffer.readUInt32BE(at) !== 0) {
     const length = buffer.readUInt32BE(at + 4)

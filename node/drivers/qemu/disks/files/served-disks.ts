@@ -34,7 +34,7 @@ export class ServedDisks {
     this.#disks = new Set(served.map((disk) => ({ ...disk, socket: disk.socket ?? socketOf(disk.base) })))
   }
 
-  /** Whether all disks read their base from its file. */
+  /** Whether all disks read their base file directly, and no longer over NBD from the process that writes it. */
   get haveSwitched(): boolean {
     return this.#disks.size === 0
   }
@@ -56,7 +56,10 @@ export class ServedDisks {
     }
   }
 
-  /** Switches each disk whose base file is complete from the socket to that file. */
+  /**
+   * Switches each disk whose base file is complete from the NBD socket of the process that wrote the file to the file
+   * itself.
+   */
   async switch(qmp: Qmp): Promise<void> {
     for (const disk of this.#disks) {
       if (!(await exists(disk.base))) continue

@@ -15,7 +15,7 @@ import type { Inventory } from './inventory.ts'
 import { rejoinNames } from './rejoin.ts'
 import { basesIn, checkPoolChange } from './pool-change.ts'
 
-/** The timeout for the free space check that tells a merge whether to hurry. */
+/** The timeout for the free space check that decides whether an overlay must be merged into its base file urgently. */
 const ROOM_ANSWER_MS = 250
 
 export class Background {
@@ -24,7 +24,7 @@ export class Background {
   /** The bases that have been prepared in a VM's destination pool while its guest still runs. */
   readonly #ready = new Map<VmId, { readonly key: string; readonly bases: AsyncDisposable }>()
 
-  /** The present folders and the orphaned bases at the last check, as one text, so that a change is noticed. */
+  /** The available disk folders and the orphaned base files at the last check, joined into one string to detect changes. */
   #seen = ''
   #askingForRoom: Promise<boolean[]> | undefined
 
@@ -80,15 +80,15 @@ export class Background {
             await here.held.hold(image, path, isBase)
         }
     })
-    // Orphaned files are freed after the bases are indexed, so that the store can refer to a base for their chunks
-    // instead of copying them.
+    // Files that no disk uses any more are freed after the disks' base files are indexed, so that the chunk store can
+    // refer to a base for their chunks instead of copying them.
     await this.#inEach((here) => here.held.freeOrphans(orphans))
   }
 
   /**
-   * Has all bases indexed again when a pool appears or disappears, or when the store holds a file that no disk uses.
-   * Any base of this host may have the chunks that were stored there. Such orphaned files also reveal a folder that was
-   * copied without its hard links.
+   * Has the chunk store index all bases (backing files of disks) again when a storage pool appears or disappears, or
+   * when the store holds a file that no disk uses. Any base of this host may have the chunks that were stored there.
+   * Such orphaned files also reveal a folder that was copied without its hard links.
    */
   async #noticeChanges(orphans: readonly Orphan[]): Promise<void> {
     const folders = this.#folders
@@ -114,7 +114,7 @@ export class Background {
     for (const [vm, { bases, key }] of this.#ready) {
       if (changes.some((each) => each.vm === vm && each.key === key)) continue
       this.#ready.delete(vm)
-      // The release of the bases is not awaited, because their pool may hang.
+      // The release of the prepared base files is not awaited, because their storage pool may hang.
       void Promise.resolve(bases[Symbol.asyncDispose]()).catch(() => {})
     }
     await oneByOne(changes, async ({ from, key, to, vm }) => {

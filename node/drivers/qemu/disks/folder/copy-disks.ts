@@ -16,7 +16,10 @@ import type { Inventory } from './inventory.ts'
 import { readyToOpen, sharedBaseOf, writeRecord } from './records.ts'
 import { adopt, type Extras } from './vm-disks.ts'
 
-/** The description of a copy to create. `fill` adds files to the copy's folder before the folder gets its final name. */
+/**
+ * The description of a synchronous copy to create. `fill` adds files to the copy's folder before the folder gets its
+ * final name.
+ */
 export type NewCopy = {
   readonly state: DiskState
   readonly origin: string

@@ -53,7 +53,8 @@ export class FolderId {
         await writeWhole(path, (file) => file.writeFile(`${id}\n`), 0o600)
       this.#recorded = id
     } catch (error) {
-      // A peer must start on a disk that is full or read-only. Its next start writes the id.
+      // These errors are ignored, because a peer must start even on a disk that is full or read-only. Its next start
+      // writes the disk folder's id.
       if (!['DISK_FULL', 'IO'].includes(failureOf(error).code)) throw error
     }
   }

@@ -1,7 +1,6 @@
 /**
- * Tracks the disks in one disk folder (../disks.ts), and the bases that those disks use.
- *
- * Invariant: a base is deleted, taken by a merge, or given a new disk only in `inTurn`.
+ * Tracks the disks in one disk folder (../disks.ts), and the bases (backing files) that those disks use.
+ * Invariant: a base is deleted, taken over for merging an overlay into it, or given a new disk only in `inTurn`.
  */
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -75,10 +74,13 @@ export class Inventory {
   withCopyWriter: WithWriter = (_, work) => work(undefined)
   /** Whether some disks.json is unreadable. Its disks may use any base, so no base is deleted while this is set. */
   hasUnreadable = false
-  /** The bases that are kept for disks that are about to be created. */
+  /** The images whose backing files are kept for disks that are about to be created. */
   readonly #expected = new Set<readonly ImageId[]>()
 
-  /** @param storeReserves Returns the merge reserves of the folders that share a file system with the chunk store. */
+  /**
+   * @param storeReserves Returns the space that is reserved for merging overlays in the disk folders that share a file
+   * system with the chunk store.
+   */
   constructor(
     { folder, mergeSizes, pool, runningGuest, starts, work, ...stores }: FolderOptions,
     storeReserves: () => readonly MergeReserve[],
@@ -114,8 +116,8 @@ export class Inventory {
       work: this.work,
       bases: () => this.usedBases(),
       openBase: (image, vm) => this.openBase(vm, image),
-      // No base is written ahead while a disks.json is unreadable. Bases are not deleted then, so a cancelled move
-      // would leave the writer process behind.
+      // No base (backing) file is written in advance for an incoming move while a disks.json is unreadable. Bases are
+      // not deleted then, so a cancelled move would leave the writer process behind.
       writeAhead: (manifest) => void (this.hasUnreadable || this.bases.writeAhead(manifest)),
       deleteUnusedBase: (image) => this.#deleteUnusedBase(image),
       inTurn: this.inTurn,
@@ -222,7 +224,7 @@ export class Inventory {
     await this.staged.stage(...terms)
   }
 
-  /** Starts to write the bases of images that are still being fetched. Like `stage`, it begins synchronously. */
+  /** Starts to write the base files for disk images that are still being fetched. Like `stage`, it begins synchronously. */
   async foresee(...terms: Parameters<StagedDisks['foresee']>): Promise<void> {
     this.id.refuseUnknown()
     await this.staged.foresee(...terms)
@@ -251,7 +253,7 @@ export class Inventory {
     return Promise.all(sockets)
   }
 
-  /** Keeps these bases until the result is disposed of. */
+  /** Keeps the base files of these images until the result is disposed of. */
   async expect(images: readonly ImageId[]): Promise<AsyncDisposable> {
     // The expected base files are registered while no other change of the disk folder runs, because a merge may be
     // taking over one of them.

@@ -1,6 +1,6 @@
 /**
- * Reads and writes disks.json, the record in the folder of a VM's disks, a kept copy or a synchronous copy. Also checks
- * the disks before they are opened.
+ * Reads and writes disks.json, the record in the folder of a VM's disks, of a kept copy (disks that a VM has left
+ * behind) or of a synchronous copy. Also checks the disks before they are opened.
  */
 import { join } from 'node:path'
 import { z } from 'zod'
@@ -45,7 +45,10 @@ const recordSchema = z.object({
       }),
     )
     .max(DISKS_MAX),
-  /** The details of a kept copy, written just before the folder moves to `kept/`. Records of older releases lack them. */
+  /**
+   * The details of a kept copy (the disks that stay on a host after their VM has left), written just before the folder
+   * moves to `kept/`. Records of older releases lack them.
+   */
   kept: z
     .object({
       atMs: z.number().min(0),

@@ -33,7 +33,8 @@ async function splitNames(
   slot: number,
 ): Promise<[string, string][]> {
   const disk = disks()[slot]
-  // A disk with a merge in progress is skipped, because the merge deletes both duplicate names anyway.
+  // A disk whose overlay is being merged is skipped, because the merge deletes the duplicate names of its top overlay
+  // and its base file anyway.
   if (disk?.layers?.state !== 'merged') return []
   const { content, number } = disk.layers
   const names: [string, string][] = [[diskPath(folder, slot), join(folder, layerName(slot, number + 1))]]

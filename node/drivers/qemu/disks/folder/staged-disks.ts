@@ -39,8 +39,8 @@ const DIFFERENCE_BYTES_MAX = 16 * 1024 ** 3
 /** The largest share of an image that may differ from a reused base. An image that differs more gets its own base. */
 const DIFFERENCE_SHARE_MAX = 0.5
 /**
- * The most bases whose manifests are compared with an image's manifest. A comparison takes some milliseconds for each
- * 10 GiB of data.
+ * The most backing files whose manifests are compared with an image's manifest, to find one that can be reused. A
+ * comparison takes some milliseconds for each 10 GiB of data.
  */
 const CANDIDATES_MAX = 32
 
@@ -49,7 +49,10 @@ export type Disk = {
   /** The image of the base file under the overlay. */
   readonly image: ImageId
   readonly bytes: number
-  /** The image that was the disk's content at its creation. It is absent if that was the image of the base. */
+  /**
+   * The image that was the disk's content at its creation. It is absent if that was the image of the disk's backing
+   * file.
+   */
   readonly madeFrom?: ImageId | undefined
   /**
    * Set if the disk was created from `image` after the VM's other disks. A replacement keeps the `madeFrom` of the disk
@@ -74,7 +77,7 @@ type StagedDisk = {
   content: Manifest | undefined
 }
 
-/** A base, and the chunks in which an image differs from it. */
+/** The image of a base (backing) file, and the chunks in which another image differs from it. */
 type Difference = { readonly base: ImageId; readonly changed: readonly number[] }
 
 type Staged = {
@@ -96,7 +99,10 @@ type Ports = {
   readonly work: WorkInProgress
   /** Returns the images that disks of this host are based on. */
   readonly bases: () => readonly ImageId[]
-  /** Resolves when the base can be read, with the socket that serves it until its file is complete. */
+  /**
+   * Resolves when the image's base (backing) file can be read, with the socket that serves it until the file is
+   * complete.
+   */
   readonly openBase: (image: ImageId, vm: VmId) => Promise<string | undefined>
   readonly writeAhead: (manifest: Manifest) => void
   readonly deleteUnusedBase: (image: ImageId) => Promise<void>
@@ -112,7 +118,10 @@ export class StagedDisks {
     this.#ports = ports
   }
 
-  /** Returns the images of the bases under the staged disks of `vm`, or of all VMs. */
+  /**
+   * Returns the images of the backing files under the disks that are staged for an incoming move of `vm`, or of all
+   * VMs.
+   */
   bases(vm?: VmId): ImageId[] {
     const all = vm === undefined ? [...this.#vms.values()] : [this.#vms.get(vm)]
     return all.flatMap((staged) => staged?.disks.map(({ base }) => base) ?? [])
@@ -122,7 +131,7 @@ export class StagedDisks {
     return join(this.#ports.folder, `${vm}.staged${PARTIAL}`)
   }
 
-  /** Returns a VM's staged disks if their content equals the images `sources`. */
+  /** Returns the disks that are staged for a VM's incoming move, if their content equals the images `sources`. */
   find(vm: VmId, sources: DiskState): Disk[] | undefined {
     const disks = this.#vms.get(vm)?.disks ?? []
     const isEqual = sources.every(({ image, bytes }, index) => {
@@ -158,8 +167,8 @@ export class StagedDisks {
   }
 
   /**
-   * Starts to write the bases of images that are still being fetched. A call of `stage` or `drop` must follow. An image
-   * whose manifest has not arrived is left to a later call.
+   * Starts to write the backing files for images that are still being fetched. A call of `stage` or `drop` must follow.
+   * An image whose manifest has not arrived is left to a later call.
    */
   async foresee(vm: VmId, sources: DiskState): Promise<void> {
     const staged = this.#stagedOf(vm)
@@ -233,8 +242,8 @@ export class StagedDisks {
           if (old !== undefined && old.base !== base) await this.#ports.deleteUnusedBase(old.base)
           return isThere ? near.changed : []
         })
-        // The base is opened outside the folder's queue. That takes minutes on a nearly full host, and other disks must
-        // not wait.
+        // The disk's base file is opened outside the disk folder's queue of operations. Opening it takes minutes on a
+        // nearly full host, and other disks must not wait.
         await this.#ports.openBase((staged.disks[index] as StagedDisk).base, vm)
       }
       const { signal } = staged.ended
@@ -245,12 +254,16 @@ export class StagedDisks {
     if (staged.foreseen.size > 0) await this.#ports.inTurn(() => this.#forgetForeseen(staged))
   }
 
-  /** Returns the base in use from which the image differs least, with the chunks that differ. */
+  /**
+   * Returns the base (backing file) in use on this host from which the image differs least, with the chunks that
+   * differ.
+   */
   async #nearest(manifest: Manifest, bytesMax: number): Promise<Difference | undefined> {
     const candidates = [...new Set(this.#ports.bases())]
     if (candidates.includes(manifest.image)) return { base: manifest.image, changed: [] }
     const spare = await spareBytes(this.#ports.folder)
-    // If there is no space for another base, any difference that fits is accepted.
+    // If there is no space for another backing file, the image may differ from an existing backing file by any amount
+    // that fits on the disk.
     const most =
       dataBytesOf(manifest) > spare
         ? spare / 2

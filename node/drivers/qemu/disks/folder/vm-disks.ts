@@ -213,8 +213,8 @@ export async function archive(
   let name = plain
   for (let number = 2; isTaken(name); number++) name = `${plain}.${number}`
   const details = { atMs, content: imagesOf(content), ...(point && { point }) }
-  // On a full disk the details of the kept copy cannot be written to disks.json. The copy is kept without `content`, so
-  // it is never deleted for space.
+  // On a full disk the details of the kept copy (the VM's archived disks) cannot be written to disks.json. The copy is
+  // kept without `content`, so it is never deleted for space.
   await writeRecord(here.pathOf('vms', vm), { version: 1, disks, kept: details }).catch(
     () => (details.content = []),
   )

@@ -120,8 +120,9 @@ export async function relink(
 }
 
 /**
- * Returns whether the files of a writer's disk can be changed. The writer must not read the base from a socket, must
- * not be a daemon of an earlier release, and must be able to reopen its top file by name.
+ * Returns whether a disk's files can be changed under the QEMU process that writes the disk. That process must not read
+ * the base file from a socket, must not be a daemon of an earlier release, and must be able to reopen its top file by
+ * name.
  */
 export async function isReady({ qmp }: Writer, slot: number): Promise<boolean> {
   const nodes = await nodesOf(qmp)

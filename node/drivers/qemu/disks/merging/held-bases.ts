@@ -37,13 +37,13 @@ const BATCH_CHUNKS = 1_024
 /** The most chunks that are written between two checks of the free space. */
 const GROUP_CHUNKS = 64
 /**
- * A base that could not be repaired for lack of a chunk is checked again after this time, because the store may have
- * fetched the chunk meanwhile.
+ * A disk's base file that could not be repaired for lack of a chunk is checked again after this time, because the chunk
+ * store may have fetched the chunk meanwhile.
  */
 const DAMAGED_MS = 60_000
 /**
- * Every base is checked again after this time, because a merge of another disk may have copied chunks that both disks
- * had back into the chunk store.
+ * Every base file is checked again after this time, because merging another disk's overlay may have copied chunks that
+ * both disks had back into the chunk store.
  */
 const SOUND_MS = 24 * 3_600_000
 /** The retry interval for an orphaned overlay that a garbage collection could not empty. */
@@ -66,7 +66,7 @@ export class HeldBases {
    * next retry.
    */
   #orphans = { numbers: new Set<number>(), dueMs: 0 }
-  /** The time at which each base is next due for a check, by path. */
+  /** The time at which each base file is next due to be checked for damage, by path. */
   readonly #dueMs = new Map<string, number>()
   #damage = 0
   readonly #inTurn = turnsByKey<ImageId>()
@@ -82,7 +82,7 @@ export class HeldBases {
     this.#access = access
   }
 
-  /** Whether disks may be merged. */
+  /** Whether the data that guests have written may be merged into the base files of their disks. */
   get isOn(): boolean {
     return this.#access !== undefined && this.stores.chunks.mayLink()
   }
@@ -122,8 +122,8 @@ export class HeldBases {
   async freeOrphans(ofAllFolders: readonly Orphan[]): Promise<void> {
     const orphans = ofAllFolders.filter(({ folder }) => folder === this.folder)
     const isDue = performance.now() >= this.#orphans.dueMs
-    // Of the files that only the chunk store still uses, only overlays are collected again, because they can always be
-    // emptied. A base stays for as long as recovery points need it.
+    // Of the files that only the chunk store still uses, only overlays cause another garbage collection, because they
+    // can always be emptied. A disk's base file stays for as long as recovery points need it.
     const isOpen = ({ number, under }: Orphan): boolean =>
       !this.#orphans.numbers.has(number) || (isDue && under !== undefined)
     if (!orphans.some(isOpen)) return
@@ -144,17 +144,21 @@ export class HeldBases {
     this.#access?.discard(images)
   }
 
-  /** Runs `work` while `hold` neither reads nor repairs a base of this image. */
+  /** Runs `work` while the method `hold` neither reads nor repairs a base file of this image. */
   withoutHolding(image: ImageId, work: () => Promise<void>): Promise<void> {
     return this.#inTurn(image, work)
   }
 
-  /** Makes all bases due for a check. Call it when a file loses its last disk, or a pool goes or returns, because another base may have the same chunks. */
+  /**
+   * Makes all bases (backing files of disks) due to be checked for chunks that the store can read in place. Call it
+   * when no disk uses a file any more, or a storage pool goes or returns, because another base may have the same
+   * chunks.
+   */
   lookAgain(): void {
     this.#dueMs.clear()
   }
 
-  /** Whether `hold` would check this base now. */
+  /** Whether this base file is due for a check by `hold`, which lets the chunk store read chunks from the file. */
   isDue(path: string): boolean {
     const { chunks } = this.stores
     if (this.#damage !== chunks.damagedInPlace) this.lookAgain()
@@ -163,13 +167,13 @@ export class HeldBases {
   }
 
   /**
-   * Checks a base file if it is due, and lets the store read the image's chunks from that file.
+   * Checks a disk's backing file if a check is due, and lets the chunk store read the image's chunks from that file.
    * @param isBase Returns whether the file still has this image.
    */
   hold(image: ImageId, path: string, isBase: () => boolean): Promise<void> {
     if (!this.isDue(path)) return Promise.resolve()
     return this.#inTurn(image, async () => {
-      // A base without a manifest is skipped. An earlier release may have deleted the manifest.
+      // A backing file whose image has no manifest is skipped. An earlier release may have deleted the manifest.
       if (!isBase() || !this.stores.manifests.has(image)) return
       const manifest = await manifestOf(image, this.stores)
       // The store keeps its own compressed copies of a small base's chunks. They take little space, and can be served

@@ -92,11 +92,17 @@ export type MergePorts = {
   readonly isShared: (image: ImageId, path: string, disk: Disk) => Promise<boolean>
   /** Runs `work` in the disk folder's queue, so that no new disk is put on a base meanwhile. */
   readonly inTurn: (work: () => Promise<void>) => Promise<void>
-  /** Offers the file at `path` as a base for other disks. Call it within `inTurn`. */
+  /** Offers the file at `path` as a backing file for other disks. Call it within `inTurn`. */
   readonly publish: (image: ImageId, path: string, disk: Disk) => Promise<void>
-  /** Reverses `publish` for a base that no other disk uses. Call it within `inTurn`. */
+  /**
+   * Stops offering a base file to other disks, which reverses `publish`. No other disk may be using the file. Call it
+   * within `inTurn`.
+   */
   readonly withdraw: (image: ImageId, disk: Disk) => Promise<void>
-  /** Returns whether a new base is being written. Its writer may be reading chunks from this disk's base. */
+  /**
+   * Returns whether a new base (the backing file of a disk) is being written. Its writer may be reading chunks from
+   * this disk's base.
+   */
   readonly isRead: () => boolean
   /** Gives the space that a merge step has freed back to the reserve for merges (reserve.ts). */
   readonly refillReserves: () => Promise<void>
@@ -118,7 +124,7 @@ export class Merge {
   }
 
   /**
-   * Collects the figures from which policy.ts decides whether to merge.
+   * Collects the figures from which policy.ts decides whether to merge the disk's overlay into its base file.
    * @param spare The spare bytes of the disk's file system, if the caller has just read them.
    */
   async facts(coveredBytes: number, spare?: number): Promise<Omit<Facts, 'isBusy'>> {
@@ -241,8 +247,8 @@ export class Merge {
   }
 
   /**
-   * Returns the base's data chunks that zeros in the overlay hide. A TRIM also covers areas that were never written,
-   * and the merge need not read those areas.
+   * Returns the backing file's data chunks that zeros in the overlay hide. A TRIM also covers areas that were never
+   * written, and the merge need not read those areas.
    */
   async #hiddenChunks(): Promise<ChunkSet> {
     const base = await this.#baseImage()
@@ -256,7 +262,7 @@ export class Merge {
   }
 
   /**
-   * Gives the disk a base of its own: a hard link to its base, or a copy if other disks use that base.
+   * Gives the disk a base (backing file) of its own: a hard link to its base, or a copy if other disks use that base.
    * @returns False if the base is shared and may not be copied.
    */
   async #take(): Promise<boolean> {
@@ -280,7 +286,10 @@ export class Merge {
     return true
   }
 
-  /** Copies a shared base. If the base has a bad sector, the copy is written from the store. Chunks that the store has lost too become zeros. */
+  /**
+   * Copies a shared backing file. If the file has a bad sector, the copy is written from the chunk store. Chunks that
+   * the store has lost too become zeros.
+   */
   async #copyBase(base: string, own: string): Promise<void> {
     const { signal } = this.#disk
     const { chunks } = this.#ports.held.stores
@@ -319,8 +328,8 @@ export class Merge {
       () => unlessAborted(signal, held.mark()),
       async (mergeChunks) => {
         for (let start = 0; start < overlay.bytes;) {
-          // When space is short the merge does not wait for a process that writes a base, because that process may need
-          // the space. The process verifies each chunk, and begins again if a chunk has moved.
+          // When space is short the overlay's merge does not wait for a process that writes a backing file, because
+          // that process may need the space. The process verifies each chunk, and begins again if a chunk has moved.
           if (isRead() && !terms.isTight)
             throw new GodwitError({ code: 'BUSY', vm: name, by: 'the writing of a base' })
           const { chunks, end } = await nextStep(overlay, image, {

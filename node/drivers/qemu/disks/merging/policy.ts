@@ -7,7 +7,10 @@ const MIB = 1024 ** 2
 export type MergeSizes = {
   readonly afterBytes: number
   readonly stepBytes: number
-  /** The size below which a base is written before its guest starts, and the store keeps its own copy of the chunks. */
+  /**
+   * The size below which a disk's backing file is written before its guest starts, and the chunk store keeps its own
+   * copy of the file's chunks.
+   */
   readonly smallBaseBytes: number
   /** The interval between two checks of the overlays. A check costs one `stat` for each overlay. */
   readonly lookMs: number
@@ -24,8 +27,8 @@ export function mergeSizesOf(afterMiB = MERGE_AFTER_MIB, stepMiB = MERGE_STEP_MI
 }
 
 /**
- * The default limit for a small base. Writing this much takes less than half a second, and storing it twice costs
- * little.
+ * The default size limit for a disk's base file to count as small. Writing this much takes less than half a second, and
+ * storing it twice costs little.
  */
 const SMALL_BASE_BYTES = 32 * MIB
 /** The default interval between checks of the overlays. A guest writes at most a few GiB in this time. */
@@ -33,8 +36,8 @@ const LOOK_MS = 5_000
 /** An idle disk is merged when its overlay has this share of the base's data. */
 const OWN_SHARE = 0.05
 /**
- * The merge threshold for a shared base, as a share of the base's data. It is higher than OWN_SHARE, because a shared
- * base must be copied first.
+ * The size from which an overlay is merged into a base file that other disks use too, as a share of the base's data. It
+ * is higher than OWN_SHARE, because a shared base must be copied first.
  */
 const SHARED_SHARE = 0.5
 /**
@@ -56,11 +59,11 @@ const ROOM_PER_STEP_BYTE = 3
  */
 export const WORKING_BYTES = ROOM_PER_STEP_BYTE * STEP_BYTES_MIN + MIB + DATABASE_REOPEN_BYTES
 /**
- * The least disk space that is reserved for merges. A running guest may consume the first half, so the second half must
- * be enough for a merge, with some MiB to spare.
+ * The least disk space that is reserved for merging overlays into their base files. A running guest may consume the
+ * first half, so the second half must be enough for a merge, with some MiB to spare.
  */
 const RESERVE_BYTES_MIN = 2 * (WORKING_BYTES + 4 * MIB)
-/** A merge writes about 500 bytes of records for each chunk of 256 KiB that has changed. */
+/** Merging an overlay into its base file writes about 500 bytes of records for each chunk of 256 KiB that has changed. */
 const RECORDS_PER_DISK_BYTE = 1 / 512
 /**
  * A chunk that has changed takes at least 4 KiB of the overlay, so the size of the overlay also bounds the records that
@@ -69,7 +72,7 @@ const RECORDS_PER_DISK_BYTE = 1 / 512
 const RECORDS_PER_OVERLAY_BYTE = 1 / 8
 
 export type Facts = {
-  /** The bytes of data in the overlay, plus the bytes of base data that the overlay's zeros hide. */
+  /** The bytes of data in the overlay, plus the bytes of the backing file's data that the overlay's zeros hide. */
   readonly coveredBytes: number
   readonly baseBytes: number
   readonly isShared: boolean
@@ -96,8 +99,8 @@ export const isShortOfRoom = (overlayBytes: number, spareBytes: number): boolean
   overlayBytes >= STEP_BYTES_MIN && overlayBytes > SHORT_SHARE * spareBytes
 
 /**
- * Returns whether a shared base may be copied for a merge. The copy takes space permanently, so the overlay must be
- * large compared with the base, and plenty of space must be left.
+ * Returns whether a shared backing file may be copied so that a disk's overlay can be merged into it. The copy takes
+ * space permanently, so the overlay must be large compared with the backing file, and plenty of space must be left.
  */
 export const mayCopy = ({ baseBytes, coveredBytes, spareBytes }: Omit<Facts, 'isBusy'>): boolean =>
   baseBytes < STEP_BYTES_MIN || (coveredBytes >= baseBytes * SHARED_SHARE && baseBytes <= spareBytes / 2)
@@ -119,8 +122,8 @@ export function reserveBytesFor(
 export const isTight = (coveredBytes: number, spareBytes: number): boolean => 2 * coveredBytes > spareBytes
 
 /**
- * Returns the size of a merge step. A merge frees space, so it need not respect the reserve, but it leaves half of the
- * free space to guests.
+ * Returns the size of one step in merging an overlay into its base. A merge frees space, so it need not respect the
+ * reserve of free disk space, but it leaves half of the free space to guests.
  */
 export const stepBytesFor = (freeBytes: number, sizes: MergeSizes): number =>
   Math.min(sizes.stepBytes, Math.max(STEP_BYTES_MIN, freeBytes / 2 / ROOM_PER_STEP_BYTE))

@@ -27,9 +27,8 @@ const DRAWN = 'reserve.drawn'
 const PIECE_BYTES = 1024 ** 2
 
 /**
- * Returns whether a guest that a full disk has paused may resume. Space that a merge has drawn from the reserve does
- * not count.
- *
+ * Returns whether a guest that a full disk has paused may resume. Space that an overlay merge has drawn from the
+ * reserve file for merges does not count as free.
  * @param overlay The file that the guest writes: `vms/VM/diskN.qcow2` in a folder of disks.
  */
 export async function hasRoomForGuest(overlay: string): Promise<boolean> {
@@ -58,7 +57,10 @@ export class MergeReserve {
     return (await freeBytes(this.#folder)) < (hasFailed ? this.#wantedBytes : WORKING_BYTES)
   }
 
-  /** Frees half of the reserve. Returns false if the reserve was already empty. */
+  /**
+   * Frees half of the disk space that is reserved for merges of overlays. Returns false if the reserve was already
+   * empty.
+   */
   draw(): Promise<boolean> {
     return this.#inTurn(async () => {
       const { bytes, path } = await this.#file()

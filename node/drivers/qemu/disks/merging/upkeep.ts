@@ -77,8 +77,8 @@ type CaptureTerms = {
 type UpkeepPorts = Omit<MergePorts, 'refillReserves'> & {
   readonly folder: string
   /**
-   * Returns this folder's merge reserve, followed by the reserves of the other file systems on which a merge writes
-   * records.
+   * Returns the disk space that this folder reserves for merging overlays, followed by the reserves of the other file
+   * systems on which a merge writes records.
    */
   readonly reserves: () => readonly MergeReserve[]
 }
@@ -237,14 +237,17 @@ export class DiskUpkeep {
     return (await Promise.all(sizes)).some((bytes) => isShortOfRoom(bytes, spare))
   }
 
-  /** Gives the file that reserves space in this folder the size that the merges of these disks need. */
+  /**
+   * Resizes the file that reserves space in this disk folder to what is needed to merge these disks' overlays into
+   * their base files.
+   */
   async sizeReserve(sets: readonly DiskSet[]): Promise<void> {
     await this.#ports.reserves()[0]?.refill(reserveBytesFor(await this.measure(...sets)))
   }
 
   /**
-   * Runs a part of a merge. If it fails for lack of space, it is retried with space from the reserves until they are
-   * empty.
+   * Runs a part of an overlay's merge into its backing file. If it fails for lack of space, it is retried with space
+   * from the files that reserve disk space, until they are empty.
    */
   async #withRoom<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T> {
     await this.#drawReserves(false)
@@ -264,8 +267,8 @@ export class DiskUpkeep {
   async #drawReserves(hasFailed: boolean): Promise<boolean> {
     let hasDrawn = false
     for (const [index, reserve] of this.#ports.reserves().entries()) {
-      // This merge frees no space on another file system, so the second half of the space that is reserved on it stays
-      // for the merges there.
+      // Merging this overlay frees no space on another file system, so the second half of the space that is reserved on
+      // that file system stays for the merges there.
       if (index > 0 && (await reserve.isDrawn())) continue
       if ((await reserve.isShort(hasFailed)) && (await reserve.draw())) hasDrawn = true
     }
@@ -305,7 +308,7 @@ export class DiskUpkeep {
     }
     const { sizes } = this.#ports.held
     const coveredBytes = Math.max(seen.bytes, seen.coveredBytes)
-    // The base is not examined if the overlay would be too small for a merge even on an empty base.
+    // The base file is not examined if the disk's overlay would be too small to merge even into an empty base.
     const atMost = { coveredBytes, baseBytes: 0, isShared: false, isBusy: false, spareBytes: spare }
     if (merge.state === 'merged' && needOf(atMost, sizes) === undefined) return undefined
     const facts = await merge.facts(coveredBytes, spare)
