@@ -53,7 +53,11 @@ const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
   ],
   'node/features/older-peers/': [
     'node/cli/failures.ts',
+    'node/cli/files/fleet-differences.ts',
+    'node/cli/files/vm.ts',
+    'node/cli/spec-change.ts',
     'node/cli/waits/copy.ts',
+    'node/cli/waits/rollout.ts',
     'node/compose.ts',
     'node/features/backups/backup-turns.ts',
     'node/features/failover/able-host.ts',

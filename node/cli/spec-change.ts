@@ -26,7 +26,8 @@ export async function retryOnConflict<T>(session: Session, change: (bind: Bind) 
       return await change(bind)
     } catch (error) {
       const { code, message } = envelopeOf(error, '')
-      const isOlderPeer = bind === boundTo && message.includes('ifDigest')
+      const older = await import('../features/older-peers/sentences.ts')
+      const isOlderPeer = bind === boundTo && older.refusesParameter(message, 'ifDigest')
       if (attempt === CONFLICT_ATTEMPTS || !(isOlderPeer || isConflict(code, await causeOfError(error))))
         throw error
       if (isOlderPeer) bind = () => Promise.resolve({})

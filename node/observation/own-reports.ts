@@ -48,6 +48,7 @@ import type { BugMark, Bugs } from '../base/events/bugs.ts'
 import type { SiteVm } from '../state/site.ts'
 import { placedIn } from '../state/fleet-vms.ts'
 import type { JobView } from '../rpc/views.ts'
+import type { Cause } from '../../protocols/causes.ts'
 
 /** The fields that order reports. `life` rises with each start of this peer, provided that its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
@@ -264,12 +265,17 @@ const diskAlarms = (
  * A JSON replacer that removes values that change all the time. `safeAt` changes with each replica, and `why` with each
  * attempt, so only their presence counts. For a lasting fault of a copy, a late replica or a VM that is down, other
  * sites choose their advice by `cause`, so there the cause counts. Its `image` may be another one at each attempt.
+ * A general cause stands for many reasons, so the words of its `why` count too, without their figures.
  */
 function lastingFacts(this: Record<string, unknown>, key: string, value: unknown): unknown {
-  if (key === 'safeAt' || key === 'why' || key === 'image') return value !== undefined
-  const { kind, since, state } = this
+  if (key === 'safeAt' || key === 'image') return value !== undefined
+  if (key !== 'cause' && key !== 'why') return value
+  const { cause, kind, since, state } = this
   const isLasting = since !== undefined || kind === 'late' || state === 'failed' || state === 'stopped'
-  return key !== 'cause' || isLasting ? value : undefined
+  if (key === 'cause') return isLasting ? value : undefined
+  const isGeneral = ['other', 'unknown', 'host-lacks'].includes((cause as Cause | undefined)?.code ?? 'other')
+  if (isLasting && isGeneral && typeof value === 'string') return value.replaceAll(/\S*\d\S*/g, '')
+  return value !== undefined
 }
 
 /** Whether a sample changes the digest of its site in more than measurements. */
@@ -297,7 +303,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
         version,
         vmsRunning,
         writeFault?.kind,
-        vms.map((vm) => [vm.id, vm.epoch, { state: vm.state, ...marksOf(vm) }]),
+        vms.map((vm) => [vm.id, vm.epoch, { state: vm.state, why: vm.why, ...marksOf(vm) }]),
       ],
       lastingFacts,
     )

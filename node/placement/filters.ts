@@ -12,7 +12,7 @@ import { whyNoMember, whyUnable } from './needs.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { causeOfUnmet, rulesOf, whyTied, whyUnmet } from './rules.ts'
 import { whyNotEmulated } from './architectures.ts'
-import { whyNoPool } from './pools.ts'
+import { causeOfNoPool, whyNoPool } from './pools.ts'
 import { whyNoDevice } from './devices.ts'
 
 export type * from './request.ts'
@@ -58,7 +58,7 @@ export const FILTERS: readonly Filter[] = [
   { name: 'memory', isPlanned: true, refuse: CAPACITY.memory },
   { name: 'cpu', isPlanned: true, refuse: CAPACITY.cpu },
   { name: 'disk', isPlanned: true, refuse: CAPACITY.disk },
-  { name: 'pool', refuse: whyNoPool, cause: () => 'host-lacks' },
+  { name: 'pool', refuse: whyNoPool, cause: causeOfNoPool },
   {
     name: 'free space',
     cause: () => 'disk-full',

@@ -13,7 +13,10 @@ import { requestOf, supposing } from './hosts.ts'
 import { place, type Placement } from './place.ts'
 import { knownAt, rulesOf, whyTied, whyUnmet } from './rules.ts'
 import { whyNoStart } from './start-needs.ts'
-import { because, type Reason } from '../../protocols/causes.ts'
+import { because, type CauseCode, type Reason } from '../../protocols/causes.ts'
+
+/** The causes for which a host refuses a copy only until it is back in service. */
+const AWAY = new Set<CauseCode>(['temporary', 'drained', 'resting', 'disk-full', 'no-folder', 'unwritable'])
 
 export function placeCopy(
   vm: SiteVm,
@@ -48,9 +51,8 @@ export function placeCopy(
   const why = reasons.map(({ host, why: words }) => `${host} ${spelled(words)}`).join('; ')
   if (why === '') return because('no-standby', 'its site has no other host')
   // A host that is only away may hold the copy later, so its cause counts. A cause that an operator can end comes first.
-  const away = hosts.flatMap(({ cause, name }) =>
-    cause && able.includes(name) ? { ...cause, host: name } : [],
-  )
+  const causes = last?.ok === false ? last.causes : []
+  const away = causes.filter(({ code, host = '' }) => AWAY.has(code) && able.includes(host))
   const cause = away.find(({ code }) => code !== 'temporary') ?? away[0] ?? 'no-standby'
   return because(cause, `no host can hold its copy: ${why}`)
 }

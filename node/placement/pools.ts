@@ -8,6 +8,7 @@ import { CAPACITY, demandOf } from '../state/capacity.ts'
 import { standbyOf } from '../state/pair-status.ts'
 import { poolIn } from '../vm/pools.ts'
 import type { Host, PlaceRequest } from './request.ts'
+import type { BareCode } from '../../protocols/causes.ts'
 
 export function whyNoPool(host: Host, request: PlaceRequest): Words | undefined {
   const { capacity, committed, id, logs, published, vms } = host
@@ -44,4 +45,12 @@ export function whyNoPool(host: Host, request: PlaceRequest): Words | undefined 
     request,
   )
   return why && `${spelled(why)} in ${room === undefined ? 'its data folder' : `pool ${room.name}`}`
+}
+
+/** Returns the cause of `whyNoPool`. A fault of a pool is temporary, and is reported as a problem of its host. */
+export function causeOfNoPool({ published }: Host, { spec }: PlaceRequest): BareCode {
+  const { pools = [], sharedPools = [] } = published?.abilities ?? {}
+  const wanted = spec && poolIn({ spec })
+  const pool = [...pools, ...sharedPools].find(({ name }) => name === wanted)
+  return pool?.fault === undefined ? 'host-lacks' : 'temporary'
 }

@@ -587,6 +587,7 @@ export const jobView = z.object({
   reason: z.string().optional().describe('in job show: why the planner has asked for it'),
   error: z.string().describe('why it failed'),
   code: z.string().describe('code of the failure'),
+  cause: causeView.optional(),
   next: z.string().optional().describe('command to try after the failure'),
   startedAt: z.string(),
   endedAt: z.string().nullable(),

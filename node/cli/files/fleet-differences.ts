@@ -8,6 +8,7 @@ import type { Difference } from './entry.ts'
 import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { unless } from '../failures.ts'
+import { withCauses } from '../../features/older-peers/sentences.ts'
 
 /**
  * Returns the differences between two drafts of a fleet's revision. Sealed secrets and the waves of the rollout are
@@ -95,7 +96,10 @@ export async function driftOf(
     drift: grouped(found.flat()),
     notes: [
       ...[...troubled].map(([state, all]) => `${state}: ${listed(all.map(({ site }) => site))}`),
-      ...sites.filter(hasOutsider).map(({ site, why }) => `${site}: ${why}`),
+      ...sites
+        .map(withCauses)
+        .filter(hasOutsider)
+        .map(({ site, why }) => `${site}: ${why}`),
     ],
   }
 }

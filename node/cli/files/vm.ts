@@ -46,6 +46,7 @@ import {
 import { keepingKernel } from '../../vm/kernel-disc.ts'
 import { withImpliedFirmware } from '../../vm/hardware.ts'
 import { keepsIdentity } from '../../vm/meta-data.ts'
+import { refusesParameter } from '../../features/older-peers/sentences.ts'
 
 const keys = z.strictObject({
   vm: vmName.optional().describe('its name; a spec for `vm create -f` has it under `name`'),
@@ -120,7 +121,7 @@ async function plan(world: World, written: Written): Promise<Plan> {
     const failure = failureOf(error)
     if (
       !['FEATURE_OFF', 'UNSUPPORTED'].includes(failure.code) &&
-      !(failure.code === 'USAGE' && failure.why.includes('applied'))
+      !(failure.code === 'USAGE' && refusesParameter(failure.why, 'applied'))
     )
       throw error
     return planned(undefined)

@@ -1,6 +1,7 @@
 /** Formats the output of imports: notes as YAML comments, and errors. */
 import type { LeftBehind } from '../../vm/imports/foreign-vm.ts'
 import { envelopeOf, Refused } from '../failures.ts'
+import { describeFailure } from '../../../protocols/errors.ts'
 
 /**
  * Makes one YAML comment line. Control characters are replaced, because the text quotes an untrusted file and must not
@@ -18,16 +19,20 @@ export const leftComments = (left: readonly LeftBehind[]): string =>
   )
 
 /**
- * Matches an import error that lacks the real file name. The translators of foreign VM descriptions know no file name,
- * and the peer knows a temporary file only by its descriptor.
+ * Returns the reason of an import error that lacks the real file name. The translators of foreign VM descriptions know
+ * no file name, and the peer knows a temporary file only by its descriptor. A failed job has the path only in its text.
  */
-export const NO_NAME = /^(\/proc\/\d+\/fd\/\d+)? cannot be imported: /
+export function whyOfNameless(error: unknown): string | undefined {
+  const { message } = envelopeOf(error, '')
+  const [path = ''] = /^\/proc\/\d+\/fd\/\d+/.exec(message) ?? []
+  const start = describeFailure({ code: 'IMAGE_INVALID', path, why: '' })
+  return message.startsWith(start) ? message.slice(start.length) : undefined
+}
 
 export function withName(error: unknown, name: string): unknown {
   const envelope = envelopeOf(error, '')
-  if (!NO_NAME.test(envelope.message)) return error
-  const message = envelope.message
-    .replace(NO_NAME, () => `${name} cannot be imported: `)
-    .replace('cut short', 'incomplete')
+  const why = whyOfNameless(error)?.replace('cut short', 'incomplete')
+  if (why === undefined) return error
+  const message = describeFailure({ code: 'IMAGE_INVALID', path: name, why })
   return new Refused({ ...envelope, message, details: { ...envelope.details, path: name } })
 }

@@ -35,7 +35,7 @@ import type { Session } from '../session.ts'
 import { untilRunning } from '../waits/start.ts'
 import { NewImages } from './new-images.ts'
 import { openSource } from './recognition.ts'
-import { leftComments, NO_NAME, withName } from './report.ts'
+import { leftComments, whyOfNameless, withName } from './report.ts'
 import { type Paths, type Source, startOf } from './source.ts'
 import { WorkFiles } from './work-files.ts'
 
@@ -116,7 +116,7 @@ async function showPlan(session: Session, source: Source, planned: Translated): 
   const { left, spec, written } = planned
   const warnings = await rehearse(session, source, planned).then(
     () => [],
-    (error: unknown) => [`the import would fail: ${envelopeOf(error, '').message.replace(NO_NAME, '')}`],
+    (error: unknown) => [`the import would fail: ${whyOfNameless(error) ?? envelopeOf(error, '').message}`],
   )
   if (session.isText) {
     session.io.out((await yamlText(written)) + leftComments(left))

@@ -50,6 +50,10 @@ import { portOf } from '../network/linux/bridge-ports.ts'
 import { emptyingOf } from '../qemu/disks/folder/emptying.ts'
 import { forwardsOf } from '../../vm/forwards.ts'
 import { portInUse } from '../qemu/start-messages.ts'
+import { because } from '../../../protocols/causes.ts'
+
+/** mounts.pl prints these words if it cannot attach a disk. */
+const NO_LOOP_DEVICE = 'its host has no loop device'
 
 /**
  * A start fails if the file system tools in CHECKERS do no I/O for this long. There is no total limit, because they
@@ -156,7 +160,10 @@ export async function startContainer(
       isOver
         ? 'its supervisor has ended'
         : `the check of its disks has stood still for ${STALL_MS / 60_000} minutes`,
-      (line) => planned.find(({ why }) => line.includes(why)),
+      (line) =>
+        line.includes(NO_LOOP_DEVICE)
+          ? because('host-lacks', line)
+          : planned.find(({ why }) => line.includes(why)),
     )
   } catch (error) {
     if (await revokePermit(folder, LOCK_SECONDS)) await clearAway(folder, record)

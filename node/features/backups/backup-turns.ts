@@ -16,6 +16,10 @@ import type { VmMarks } from '../../vm/vm-marks.ts'
 import { because, type Cause } from '../../../protocols/causes.ts'
 import { forGossip, reasonOf } from '../../base/reasons.ts'
 import { causeIn } from '../older-peers/sentences.ts'
+import { shortened } from '../../base/text.ts'
+
+/** The maximum length of a backup's error in the writer's answer and in the event `backup-failed`. */
+const WHY_CHARS_MAX = 500
 
 type Ports = {
   readonly backups?: Pick<Backups, 'isSilent'> | undefined
@@ -252,7 +256,10 @@ export class BackupTurns {
     turn.rule = JSON.stringify(rule)
     turn.notBeforeMs = this.#clock.nowMs() + Math.min(waitMs, LOOK_MS)
     if (outcome.ok) Object.assign(turn, { why: '', failures: 0 })
-    else if (outcome.failure.code !== 'CANCELLED') Object.assign(turn, forGossip(reasonOf(outcome.failure)))
+    else if (outcome.failure.code !== 'CANCELLED') {
+      const { cause, why } = reasonOf(outcome.failure)
+      Object.assign(turn, { cause, why: shortened(why, WHY_CHARS_MAX) })
+    }
   }
 
   /**

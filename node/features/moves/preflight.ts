@@ -20,7 +20,7 @@ import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../proto
 import { spelled } from '../../../protocols/phrases.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
-import { SITE_UNREACHABLE } from './plans/move-steps.ts'
+import { SITE_UNREACHABLE } from '../../base/reasons.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
 import { roomiest } from './host/running-spec.ts'

@@ -52,7 +52,7 @@ function forecast(
   const pool = ports.drivers.disks
     .pools?.()
     .find(({ away, name, vms }) => away && (name === spec.pool || vms.includes(vm.id)))
-  if (pool !== undefined) return lacking(`its pool ${pool.name} ${pool.away?.why}`)
+  if (pool !== undefined) return because('temporary', `its pool ${pool.name} ${pool.away?.why}`)
   return (
     lacking(whyUnableHere(vm.spec, abilities, agreement.mesh.state)) ??
     lacking(whyNoCpu(spec, ports.drivers.namedIn(vm).transfer?.platform(spec.arch))) ??

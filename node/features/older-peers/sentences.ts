@@ -90,6 +90,10 @@ export function causesOfHosts(causes: unknown, why: string): Cause[] {
   return hosts.map(([, host = '', words]) => ({ ...causeIn({ why: words }), host }))
 }
 
+/** Whether an error is an older peer's refusal of a parameter that it does not know. Only its sentence names the parameter. */
+export const refusesParameter = (message: string, parameter: 'applied' | 'ifDigest'): boolean =>
+  message.includes(parameter)
+
 const MARKS = ['backupFault', 'copy', 'unprotected'] as const
 type Reported = Sent & { readonly [K in (typeof MARKS)[number]]?: Sent | undefined }
 

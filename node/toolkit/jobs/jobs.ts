@@ -22,6 +22,7 @@ import { forgetOp, jobOp, type JobRecord, jobsIn } from './job-records.ts'
 import { Pace } from './pace.ts'
 import type { JobStep, JobView } from '../../rpc/views.ts'
 import { Bugs } from '../../base/events/bugs.ts'
+import { reasonOf } from '../../base/reasons.ts'
 
 /** The fields that a job reports as its progress. The class Jobs sets its end, rate and remaining time. */
 export type Figures = Partial<
@@ -186,10 +187,11 @@ export class Jobs {
     const view = this.#jobs.get(id)?.view
     // INTERNAL means that an adapter has caught a bug and turned it into a failure, so the bug is reported here.
     if (failure?.code === 'INTERNAL' && view?.state === 'running') this.#bugs.report(view.kind, failure.why)
-    this.endAs(id, endOf(failure), figures)
+    const caused = failure !== undefined && 'cause' in failure && { cause: reasonOf(failure).cause }
+    this.endAs(id, { ...endOf(failure), ...caused }, figures)
   }
 
-  endAs(id: string, end: End, figures: Figures = {}): void {
+  endAs(id: string, end: End & Pick<JobView, 'cause'>, figures: Figures = {}): void {
     const job = this.#jobs.get(id)
     if (job?.view.state !== 'running' || this.#tasks.isStopped) return
     const { clock, events } = this.#ports

@@ -6,6 +6,8 @@ import { vmSpec } from '../../../node/vm/spec-checks.ts'
 import { writeSpec } from '../../../node/vm/stored-spec.ts'
 import { spelled } from '../../../protocols/phrases.ts'
 import { fc, testProp } from '../../properties.ts'
+import { placeCopy } from '../../../node/placement/place-copy.ts'
+import type { SiteVm } from '../../../node/state/site.ts'
 
 const GIB = 1024 ** 3
 const request: PlaceRequest = { vm: 'till', cpus: 2, memoryMiB: 1024, diskBytes: 4 * GIB, labels: {} }
@@ -200,3 +202,18 @@ testProp(
     )
   },
 )
+
+test('a host whose pool hangs, or that cannot write, may hold a copy later', (t) => {
+  const vm = {
+    id: 'till',
+    name: 'till',
+    spec: specText({ pool: 'bulk' }),
+    disks: [{ image: 'debian', bytes: GIB }],
+  } as unknown as SiteVm
+  for (const [standby, code] of [
+    [able({ pools: [{ name: 'bulk', bytes: 8 * GIB, fault: 'does not answer' }] }), 'temporary'],
+    [host('a', { published: { abilities: able({}).published?.abilities, cannotWrite: true } }), 'unwritable'],
+    [able({ pools: [{ name: 'bulk', bytes: 1 }] }), 'no-standby'],
+  ] as const)
+    t.like(placeCopy(vm, [standby], { preferred: [] }), { cause: { code } })
+})

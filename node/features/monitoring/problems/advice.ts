@@ -170,7 +170,8 @@ export const howToArm = ({ at, cause = { code: 'other' } }: CopyMark): string =>
 /** Returns a column that mends the host which a cause names, or waits if this peer knows no such host. */
 function atNamedHost(mend: (host: PeerView) => Remedy | undefined) {
   return (vm: VmView, known: Known, { host = '' }: Pick<Cause, 'host'>): Remedy => {
-    const peer = peerNamed(known.peers, host, vm.site)
+    // A drained witness of another site may have the name of a host of the VM's site that needs no remedy.
+    const peer = peerNamed(known.peers.filter(mend), host, vm.site)
     return (peer && mend(peer)) ?? waitForHosts(vm, known)
   }
 }

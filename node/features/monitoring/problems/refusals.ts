@@ -13,6 +13,7 @@ import type { Cause } from '../../../../protocols/causes.ts'
 import { causeInFailure, causesOfHosts } from '../../older-peers/sentences.ts'
 import { adviceOf, advise } from './advice.ts'
 import { firstDefined } from '../../../base/collections.ts'
+import { cheapestFirst } from '../../../base/reasons.ts'
 
 /**
  * Returns the remedy for a refused failover, or `undefined` if nothing has to change first. A failover wakes a sleeping
@@ -22,13 +23,9 @@ export function forRefusedFailover(vm: VmView, known: Known): Remedy | undefined
   const refusal = known.refusals?.get(vm.id)
   if (refusal === undefined) return undefined
   if (refusal.code !== 'NO_HOST') return advise('failover', causeInFailure(refusal), vm, known)
-  const causes = causesOfHosts(refusal.causes, describeFailure(refusal))
-  // Stopping another VM for its port comes last.
-  const ordered = causes.toSorted(
-    (a, b) => Number(a.code === 'port-in-use') - Number(b.code === 'port-in-use'),
-  )
+  const causes = cheapestFirst(causesOfHosts(refusal.causes, describeFailure(refusal)))
   const found =
-    forHost(causes, vm.site, known) ?? firstDefined(ordered, (cause) => advise('failover', cause, vm, known))
+    forHost(causes, vm.site, known) ?? firstDefined(causes, (cause) => advise('failover', cause, vm, known))
   if (found !== undefined) return found
   const fork = `godwit vm failover ${placeOf(vm)} --as ${otherName(vm.name, vm.site, (each) => each === vm.name)} --to SITE`
   return {

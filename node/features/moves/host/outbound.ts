@@ -43,6 +43,7 @@ import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
 import { withDiskSize } from '../../../state/quotas.ts'
 import { followEngine, hasDirectStream } from './live-checks.ts'
+import { SITE_UNREACHABLE } from '../../../base/reasons.ts'
 
 /** The time without progress after which a move is withdrawn. Most link outages end sooner. */
 const TIMEOUT_MS = 30 * 60_000
@@ -447,7 +448,7 @@ export class Outbound {
     }
     const peer = this.#peerOfDestination()
     if (peer === undefined) {
-      return done(failed({ code: 'MOVE_REFUSED', vm: name, why: 'no peer of that site is connected' }))
+      return done(failed({ code: 'MOVE_REFUSED', vm: name, ...SITE_UNREACHABLE }))
     }
     const bytes = base.reduce((sum, disk) => sum + disk.bytes, 0)
     const params = {

@@ -12,7 +12,6 @@ import type { PlanDraft, Step } from '../../../state/plans.ts'
 import { ask, askHere } from '../../../toolkit/ask.ts'
 import { type Asker, refused, type Scene, type StepKind } from './step-kind.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
-import { because } from '../../../../protocols/causes.ts'
 import { causeIn } from '../../older-peers/sentences.ts'
 
 type MoveTerms = Omit<Params<'vm.move-batch'>, 'names' | 'isEager'>
@@ -30,7 +29,6 @@ const SHOWN_AT_ONCE = 8
 /** The most VMs that are named in the subject of a job. */
 const NAMED_MAX = 3
 
-export const SITE_UNREACHABLE = because('site-unreachable', 'no peer of that site is connected')
 const PASSING: ReadonlySet<string> = new Set<Code>([
   'PEER_UNREACHABLE',
   'PEER_BUSY',

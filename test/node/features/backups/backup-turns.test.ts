@@ -61,3 +61,10 @@ test('a failure stands through a restart of the writer, until its next turn has 
   restarted.end(restarted.begin('a /mnt/usb'), ok(60_000))
   t.is(reported(restarted), undefined)
 })
+
+test('the writer answers with more of an error than gossip carries', (t) => {
+  const { endFirst, why } = busyPeer()
+  const error = 'x'.repeat(500)
+  endFirst?.(failed({ code: 'USAGE', why: error }))
+  t.is(why('a'), error)
+})

@@ -123,6 +123,11 @@ test('a VM is said to wait only once its disarming has lasted', (t) => {
   t.is(describeCopy({ ...copy, since: '2026-11-21T11:00:00.000Z' }), 'waits: it needs b')
 })
 
+test('the copy of an older peer is not said twice to be catching up', (t) => {
+  t.is(describeCopy({ state: 'catching-up', at: 'b', why: 'its copy is catching up' }), 'catching up on b')
+  t.is(describeCopy({ state: 'catching-up', at: 'b', why: 'a timeout' }), 'catching up on b: a timeout')
+})
+
 long('a VM is not armed while the disk of its standby is full', (t) => {
   const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
   const id = mesh.paired('web', 'aa-1', 'aa-2')

@@ -80,10 +80,15 @@ test('the sentences of released peers have their causes', (t) => {
   ])
 })
 
-test('other sites learn at once of another lasting cause, but not of other words', (t) => {
+test('other sites learn at once of another lasting cause, and of other words only for a general cause', (t) => {
   const facts = (state: string, cause: Cause, why = 'words'): string =>
     factsOf({ vms: [{ state, why, cause }] } as Digest)
   t.not(facts('failed', { code: 'sealed' }), facts('failed', { code: 'other' }))
+  for (const code of ['other', 'host-lacks'] as const) {
+    t.not(facts('failed', { code }), facts('failed', { code }, 'more'))
+    t.is(facts('failed', { code }, 'attempt 9'), facts('failed', { code }, 'attempt 10'))
+    t.is(facts('starting', { code }), facts('starting', { code }, 'more'))
+  }
   t.is(facts('starting', { code: 'sealed' }), facts('starting', { code: 'other' }))
   t.is(
     facts('failed', { code: 'no-image', image: 'a' }),

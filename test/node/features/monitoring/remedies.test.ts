@@ -7,6 +7,8 @@ import { ABILITIES, simulated } from '../../../pairs/simulated.ts'
 import { long } from '../../../tier.ts'
 import { known } from './examples.ts'
 import { withCauses } from '../../../../node/features/older-peers/sentences.ts'
+import { advise } from '../../../../node/features/monitoring/problems/advice.ts'
+import type { Cause } from '../../../../protocols/causes.ts'
 
 const well = known()
 const till = well.vms.find(({ site }) => site === 'arlon') as VmView
@@ -150,3 +152,27 @@ for (const [lacking, verb] of [
       t.regex((await type(['vm', 'show', 'till', '-o', 'yaml'])).out, /(?=.*rateMbit: 10)(?=.*8022:22)/s)
     }),
   )
+
+test('a refused failover gives up the least, whatever the order of the hosts', (t) => {
+  const causes: Cause[] = []
+  for (const [cause, flags] of [
+    [{ code: 'no-device' }, '--device '],
+    [{ code: 'not-met' }, '--require none'],
+    [{ code: 'not-together' }, '--together none'],
+    [{ code: 'not-apart' }, '--apart none'],
+    [{ code: 'other-label', label: 'rack' }, '--label rack-'],
+  ] as const) {
+    causes.push(cause)
+    const refusals = new Map([[till.id, { code: 'NO_HOST' as const, vm: 'till', reasons: [], causes }]])
+    t.is(advised({ hostState: 'removed' }, {}, { refusals }), `vm set VM ${flags}`)
+  }
+})
+
+test('a drained witness of another site is not taken for its local namesake', (t) => {
+  const witness = { ...well.peers[0]!, id: 'w', site: 'far', name: till.host, draining: true }
+  const remedy = advise('copy', { code: 'drained', host: till.host }, till, {
+    ...well,
+    peers: [...well.peers, witness],
+  })
+  t.true(remedy?.next.includes(placeOf(witness)))
+})
