@@ -14,7 +14,7 @@ const LEVELS = { light: 1, hard: 8 }
 const MBIT = 125
 /** The link rate below which any host can compress at the usual level as fast as the link sends. */
 const FAST_BYTES_PER_MS = 100 * MBIT
-/** How many times longer the whole codec takes with the highest zstd level than with the other levels. */
+/** How many times longer the whole codec takes with the zstd level `LEVELS.hard` than with the other levels. */
 const HARD_FACTOR = 2
 
 /** A link counts as a LAN if a frame is acknowledged within this time. */
@@ -30,8 +30,8 @@ type Link = {
   /** Whether the guest may be paused soon, so that the time spent on a piece may add to the downtime. */
   readonly isPauseNear: boolean
   /**
-   * The time that the codec would need at the highest zstd level for each byte on the wire, as `CodecPace` has measured
-   * it.
+   * The time that the codec would need at the zstd level `LEVELS.hard` for each byte on the wire, as `CodecPace` has
+   * measured it.
    */
   readonly hardMsPerByte: number
 }
@@ -39,8 +39,8 @@ type Link = {
 /** Measures how fast the codec makes frames on this host, as busy as the host is now. */
 export class CodecPace {
   /**
-   * A decaying sum of the encoding time of recent pieces, scaled to the highest zstd level. `#wireBytes` is the same
-   * sum of their encoded sizes.
+   * A decaying sum of the encoding time of recent pieces, scaled to the zstd level `LEVELS.hard`. `#wireBytes` is the
+   * same sum of their encoded sizes.
    */
   #hardMs = 0
   #wireBytes = 0

@@ -375,8 +375,8 @@ function isWrittenOff({ sources }: DownloadState, { lateSinceMs }: Source, nowMs
 }
 
 /**
- * Sets whether this download relies on a source of its own site to supply the chunks that the source holds, and to
- * fetch its share of the chunks from other sites.
+ * Sets whether this download relies on a source to supply the chunks that the source holds and, if the source is at
+ * this site, to fetch its share of the chunks from other sites.
  */
 function setReliedOn(download: DownloadState, source: Source, isReliedOn: boolean): void {
   source.isReliedOn = isReliedOn

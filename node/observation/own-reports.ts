@@ -278,7 +278,10 @@ function lastingFacts(this: Record<string, unknown>, key: string, value: unknown
   return value !== undefined
 }
 
-/** Whether a sample changes the digest of its site in more than measurements. */
+/**
+ * Whether a host's new report (its sample) changes the summary that its site publishes (the digest) in more than
+ * measurements.
+ */
 export function isNews(before: Sample | undefined, after: Sample): boolean {
   const factsOf = ({
     abilities,
@@ -310,7 +313,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
   return before === undefined || factsOf(before) !== factsOf(after)
 }
 
-/** The observations that a digest needs besides the site's Raft state. */
+/** The observations that a digest (a site's report on its VMs and hosts) needs besides the site's Raft state. */
 export type Seen = {
   readonly isAlive: (peer: PeerId) => boolean
   readonly stateOf: (vm: VmId, host: PeerId) => Pick<Digest['vms'][number], 'state' | 'why' | keyof VmMarks>

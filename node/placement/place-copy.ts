@@ -68,9 +68,9 @@ export function whyNoTakeover(vm: SiteVm, standby: Host): string | undefined {
 }
 
 /**
- * Returns the hosts and the request as they would be after the loss of the VM's host. That host's tied VMs with a lower
- * id are assumed to be on their standbys, and the rest to follow. If each VM depended on all the others, two VMs could
- * change their standbys endlessly.
+ * Returns the hosts and the placement request as they would be after the loss of the VM's host. Of that host's VMs with
+ * `apart` or `together` rules, those with a lower id are assumed to be on their standbys, and the rest to follow. If
+ * each VM depended on all the others, two VMs could change their standbys endlessly.
  */
 function afterLoss(vm: SiteVm, hosts: readonly Host[]): { hosts: readonly Host[]; request: PlaceRequest } {
   if (tiesOf(vm).length === 0) return { hosts, request: requestOf(vm) }
@@ -84,8 +84,8 @@ function afterLoss(vm: SiteVm, hosts: readonly Host[]): { hosts: readonly Host[]
   const following = [...lost, ...boundTo(vm, all, ({ by }) => by === 'host')]
     .map(({ id }) => id)
     .filter((id) => !taken.some((each) => each.id === id))
-  // Only the locations of these VMs count, not their sizes, because a VM with manual failover reserves no memory on its
-  // standby.
+  // Only the locations of the VMs in `taken` count, not their sizes, because a VM with manual failover reserves no
+  // memory on its standby.
   const logs = supposing(hosts, taken, vm.id)[0]?.logs
   return {
     hosts: hosts.map((host) => ({ ...host, ...(logs && { logs }) })),

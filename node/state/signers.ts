@@ -32,8 +32,8 @@ export const invitationFields = {
   checks: optional(text(64)),
 }
 /**
- * The invitations with which a site that demands signatures lets hosts and VMs in, keyed by the id of the invited peer
- * or VM.
+ * The invitations with which a site lets hosts and VMs in if it demands signatures or a move's source has no role
+ * there, keyed by the id of the invited peer or VM.
  */
 export const invitations = since(
   FLEETS,

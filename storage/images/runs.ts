@@ -16,7 +16,7 @@ export function isZeroHash(hashes: Buffer, at: number): boolean {
   return isZeros(hashes, at, at + HASH_BYTES)
 }
 
-/** Counts an image's runs of consecutive zero chunks and of chunks with content, from chunk hashes that arrive in order. */
+/** Counts an image's runs (zero chunks followed by chunks with content), from chunk hashes that arrive in order. */
 export class RunCount implements Runs {
   runs = 0
   content = 0

@@ -50,8 +50,8 @@ function byLines(difference: Difference): Difference {
 const BY_STAFF: readonly string[] = ['held', 'stopped', 'left']
 
 /**
- * Up to this many sites, every site is asked for its drift, because its report may be some seconds old. In a larger
- * fleet, only the sites that report changes are asked.
+ * In a fleet of up to this many sites, every site is asked for its local changes (drift), because its report may be
+ * some seconds old. In a larger fleet, only the sites that report changes are asked.
  */
 const ALL_ASKED_MAX = 64
 

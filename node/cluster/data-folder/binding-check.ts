@@ -108,8 +108,8 @@ export const isMarkBehind = (mark: Position | undefined, { id, counter }: Positi
   mark === undefined || mark.id !== id || mark.counter < counter
 
 /**
- * Returns whether the data folder and the mark file outside it have the same counter. Then a folder on another machine
- * was moved there, not restored from a backup.
+ * Returns whether the data folder and the mark file outside it have the same id and counter. Then a folder on another
+ * machine was moved there, not restored from a backup.
  */
 export const isAsNewAsMark = (binding: Binding | undefined, found: FoundMark): boolean =>
   binding !== undefined && markIn(found)?.id === binding.id && markIn(found)?.counter === binding.counter

@@ -216,8 +216,8 @@ function whyNotYet(
 }
 
 /**
- * Chooses the newest synchronous copy, unless a recovery point is newer or was requested. The standby copy of an armed
- * VM counts as newest, whatever the clocks say.
+ * Chooses the newest synchronous copy for a failover, unless a recovery point is newer or was requested. If the VM is
+ * armed for automatic takeover, its standby's copy counts as newest, whatever the clocks say.
  */
 function chooseSource(
   catalog: Catalog,
@@ -242,11 +242,12 @@ function chooseSource(
   const allowed = copies.filter(({ atMs }) => atMs <= (order.atMs ?? Infinity))
   const armed = allowed.find(({ holders }) => holders[0]?.peer === armedAt)
   if (armed !== undefined) return ok(armed)
-  // Each copy is made from a new point, so the order of those points is the order of the copies.
+  // Each synchronous copy is made from a new recovery point, so the order of those points is the order of the copies.
   const copy = allowed.toSorted((a, b) => comparePoints(a, b) || a.atMs - b.atMs).at(-1)
   if (copy === undefined) return point
   if (!point.ok || comparePoints(copy, point.value) > 0 || copy.copyOf?.id === point.value.id) return ok(copy)
-  // Only the clocks of two hosts tell whether the copy still received writes after the point was made.
+  // The dates are checked, because only the clocks of two hosts tell whether the synchronous copy still received writes
+  // after the recovery point was made.
   const isDoubted =
     misdatedPoints(catalog.points, catalog.nowMs).has(point.value) ||
     misdatedPoints([copy.copyOf ?? copy, copy], catalog.nowMs).has(copy)
@@ -303,7 +304,8 @@ function* placeTakeover(
 }
 
 /**
- * Chooses the peer that makes a fork: the requested host, else a peer that has the recovery point, else this peer.
+ * Chooses the peer that makes a fork (a new VM that replaces a lost one): the requested host, else a peer that has the
+ * recovery point, else this peer.
  * @param closed A site that cannot create a VM.
  */
 function placeFork(

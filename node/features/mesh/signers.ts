@@ -24,8 +24,9 @@ export const SIGNER_HANDLERS = {
     const { identity } = context.config
     const { asker, host, mesh, question } = call.params.order
     const { peers } = agreement.mesh.state
-    // A challenge is signed only if the requesting peer that it names is at this site. Otherwise a malicious peer could
-    // pass on a challenge that it received elsewhere, and get it signed for its own use.
+    // A signature is passed on only if the requesting peer that its challenge names is at this site, or the question is
+    // in OF_THIRD_SITES. Otherwise a malicious peer could pass on a challenge that it received elsewhere, and get it
+    // signed for its own use.
     const askerSite = peers[asker]?.site ?? (host === identity.peer && identity.site)
     const isOwn = askerSite === identity.site || OF_THIRD_SITES.has(question)
     if (mesh !== identity.mesh || (call.hops === 0 ? !isOwn : host !== identity.peer)) {

@@ -1,13 +1,16 @@
 /**
- * Finds the causes of the reasons that peers up to release 0.2.0 send as sentences alone. Such a peer also drops the
- * causes from the reports that it passes on.
- *
- * Invariant: the table is frozen. It describes released sentences, so a new or reworded sentence gets no row.
+ * Derives structured cause codes from the reasons that peers up to release 0.2.0 send only as sentences. Such a peer
+ * also drops the causes from the reports that it passes on.
+ * Invariant: the table of sentences is frozen. It describes released sentences, so a new or reworded sentence gets no
+ * row.
  */
 import { type Cause, type CauseCode, readCause } from '../../../protocols/causes.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 
-/** The first row that matches gives the code. Its named groups are the parameters, and so is the row's third column. */
+/**
+ * The first row whose pattern matches an older peer's sentence gives the cause's code. The pattern's named groups are
+ * the cause's parameters, and so is the row's third column.
+ */
 const SENTENCES: readonly (readonly [pattern: RegExp, code: CauseCode, parameters?: object])[] = [
   [/^it is barred from starting/, 'barred'],
   [/^this host has passed it on/, 'passed-on'],
@@ -70,7 +73,10 @@ const SEARCHED_MAX = 500
 
 type Sent = { readonly why?: string | undefined; readonly cause?: unknown }
 
-/** Returns the cause that a peer has sent, or else the cause of its sentence. */
+/**
+ * Returns the machine-readable cause that a peer has sent. If the peer has sent only a sentence, the cause is derived
+ * from that sentence.
+ */
 export function causeIn({ cause, why = '' }: Sent): Cause {
   if (cause !== undefined) return readCause(cause)
   for (const [pattern, code, parameters] of SENTENCES) {

@@ -169,8 +169,8 @@ export class ChunkChains {
   }
 
   /**
-   * Joins the patches (stored differences between chunks) that lead from an earlier chunk `base` to the chunk `id` into
-   * one patch, without rebuilding either chunk.
+   * Joins the patches (stored differences between chunks) between the chunk `id` and a `base` further down its chain
+   * into one patch, without rebuilding either chunk.
    */
   async patchSince(id: ChunkId, base: ChunkId): Promise<StoredPatch | undefined> {
     const entries = (await this.entriesOf(id)) ?? []

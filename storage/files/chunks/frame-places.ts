@@ -35,7 +35,7 @@ export type FramePlace = Omit<ChunkLocation, 'chunkBytes' | 'link'> & {
   readonly index: number
   readonly id: ChunkId
   /**
-   * For a chunk that is stored as a patch, the frames of the earlier chunks to which it is applied, starting with the
+   * For a chunk that is stored as a patch, the frames of the base chunks to which it is applied, starting with the
    * chunk that is stored whole.
    */
   readonly chain: readonly FramePlace[]

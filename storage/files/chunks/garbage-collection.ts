@@ -264,8 +264,8 @@ class Sweep {
         )
       else
         for (let at = 0; at < kept.length; at += EVACUATED_MAX) {
-          // Copying chunks out of a deleted disk's base file stops when the store runs out of space, because the base
-          // may be on a larger disk.
+          // Copying chunks out of a base file that no disk uses any more stops when the store runs out of space,
+          // because the base may be on a larger disk.
           if (orphan.under === undefined && !(await this.#store.segments.hasRoom())) return
           const some = kept.slice(at, at + EVACUATED_MAX)
           await this.#clear(some, (used) => this.#copyAll(used, (each) => this.#evacuate(each)))

@@ -208,8 +208,8 @@ export class HeldFiles {
 }
 
 /**
- * Punches holes in a deleted disk's base file from `from` to `end`, except for the extents in `kept`, which must be in
- * ascending order.
+ * Punches holes in a base file that no disk uses any more, from `from` to `end`, except for the extents in `kept`,
+ * which must be in ascending order.
  */
 export async function punchAround(
   { path }: Orphan,
@@ -226,7 +226,7 @@ export async function punchAround(
   await punchUnlessOpen(path, gaps)
 }
 
-/** Frees the disk space of these chunks in a deleted disk's file by punching holes. */
+/** Frees the disk space of these chunks by punching holes in a file that no disk uses any more. */
 export async function punchChunks({ path, under }: Orphan, chunks: readonly Extent[]): Promise<void> {
   if (under === undefined) return punchUnlessOpen(path, chunks)
   const holes: Extent[] = []

@@ -150,8 +150,8 @@ export class FileHashes implements Hashes {
   readonly #cache: PageCache
   readonly #damaged: () => void
   /**
-   * The cache key of the first part of the manifest's chunk hashes. The keys of the Merkle leaves, one for each group
-   * of parts, follow the keys of all parts.
+   * The cache key of the first part of the manifest's chunk hashes. Each group of parts has one key for all its Merkle
+   * leaves, and those keys follow the keys of all parts.
    */
   readonly #key: number
 

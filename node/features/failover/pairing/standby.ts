@@ -297,8 +297,8 @@ export class Standby {
     const generation = generationOf(site.state)
     const note = this.#notes.of(vm) ?? { vm, epoch, incarnation, generation, index: site.appliedIndex }
     const before = this.#notes.of(vm)?.bar
-    // This standby's promise not to take the VM over when its lease ends is carried over, so that a failed forced
-    // takeover cannot turn into an automatic takeover. The VM's host may have continued without the synchronous copy.
+    // This standby's promise not to take the VM over under this lease is carried over, so that a failed forced takeover
+    // cannot turn into an automatic takeover. The VM's host may have continued without the synchronous copy.
     const isWaived =
       isBarred(before, { epoch, n }) && (before?.takes === undefined || before.isWaived === true)
     const bar = { epoch, n, generation, takes: copy.id, ...(isWaived && { isWaived }) }

@@ -42,9 +42,12 @@ type Problem = 'stopped' | 'failed' | 'slow' | 'copy' | 'points' | 'backup' | 'f
 type Columns<C> = Record<Problem, (vm: VmView, known: Known, cause: C) => Remedy | undefined> & {
   /** Returns the command after which a host that has refused a lost VM accepts it. */
   host: (host: PeerView, cause: C) => Remedy | undefined
-  /** Returns the sentence that says how the VM of this standby gets armed. */
+  /** Returns the sentence that says how automatic failover to this standby becomes active for the VM. */
   arming: (standby: string) => string
-  /** Whether the cause changes no command, or selects a problem of its own. */
+  /**
+   * Set if the cause needs no advice of its own, because it changes no suggested command or is reported as a separate
+   * problem.
+   */
   isGeneral: true
 }
 type OneOrMore<T> = Partial<T> & { [K in keyof T]: Pick<T, K> }[keyof T]
@@ -153,7 +156,10 @@ export const ADVICE: AdviceTable = {
   'site-unreachable': GENERAL,
 }
 
-/** Returns the row of a cause. The cast is safe as long as the row's columns are called with that same cause. */
+/**
+ * Returns the row of the advice table for a problem's cause. The cast is safe as long as the functions in the row are
+ * called with that same cause.
+ */
 export const adviceOf = ({ code }: Cause) => ADVICE[code] as Partial<Columns<Cause>>
 
 export const advise = (
@@ -163,11 +169,14 @@ export const advise = (
   known: Known,
 ): Remedy | undefined => cause && adviceOf(cause)[problem]?.(vm, known, cause)
 
-/** Says how a VM that is in sync gets armed. */
+/** Says how automatic failover becomes active for a VM whose copy on its standby is in sync. */
 export const howToArm = ({ at, cause = { code: 'other' } }: CopyMark): string =>
   adviceOf(cause).arming?.(at) ?? 'It is armed as soon as that has passed.'
 
-/** Returns a column that mends the host which a cause names, or waits if this peer knows no such host. */
+/**
+ * Returns a function for the table of advice that gives the remedy for the host which a cause names, or advises waiting
+ * if this peer knows no such host.
+ */
 function atNamedHost(mend: (host: PeerView) => Remedy | undefined) {
   return (vm: VmView, known: Known, { host = '' }: Pick<Cause, 'host'>): Remedy => {
     // A drained witness of another site may have the name of a host of the VM's site that needs no remedy.

@@ -241,7 +241,7 @@ function moveOf(terms: MoveMeasurements, guess: Guess): Move {
     warm: 2 * startMs + pauseMs,
     live: 2 * startMs + pauseMs,
   }[guest]
-  // Memory pages that are sent without asking whether the destination has them add no time, because they are sent only
+  // Memory pages that are sent without being looked up among the disks' blocks add no time, because they are sent only
   // while the link has spare capacity.
   const skippedBytes = terms.rttMs <= LAN_TRIP_MS ? guess('skipped') * (memory.savedBytes ?? 0) : 0
   return {

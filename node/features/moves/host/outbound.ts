@@ -83,7 +83,10 @@ export class Outbound {
   /** The number of operators' commands for the guest that are in progress. */
   #commands = 0
 
-  /** @param recovered The state of a move that a restart has interrupted, as read from the logs and the promise. */
+  /**
+   * @param recovered The state of a move that a restart has interrupted, as read from the Raft logs and from this
+   * host's stored promise not to run the VM.
+   */
   constructor(
     deps: Dependencies,
     m: string,
@@ -96,8 +99,8 @@ export class Outbound {
     this.#to = { site: to.site, host: to.host, foreseen: to.whyCold, isUncertain: false }
     const { id, epoch, disks } = vm
     const scope = to.site === deps.site ? 'site' : 'mesh'
-    // The move begins with a capture if the VM's original images are outdated or damaged. It then does not need those
-    // images, and the guest may have overwritten the damage.
+    // The move begins by capturing the VM's disks as new images if its original images are outdated or damaged. It then
+    // does not need the original images, and the guest may have overwritten the damage.
     const beginsWithCapture =
       deps.drivers.disks.hasMovedOn?.(id) === true || disks.some(({ image }) => deps.isDamaged(image))
     // A recovery point that both hosts have is the preferred base. A holder of replicas lacks the overwritten parts of
@@ -132,7 +135,10 @@ export class Outbound {
     return hasEnded(this.source)
   }
 
-  /** Whether a recovery has replaced the log that had the `take` entry with a log that lacks it. */
+  /**
+   * Whether a recovery has replaced the log that had the move's `take` entry, which gives the VM to the destination,
+   * with a log that lacks it.
+   */
   get isTakeLost(): boolean {
     const { vm, m, takenIn } = this.source
     return takenIn !== undefined && takenIn !== this.#generation() && !outcomeOf(this.#deps, vm, m)
@@ -234,7 +240,7 @@ export class Outbound {
 
   /**
    * Returns whether all moves that must cut over before this one have ended. The site's log marks a VM as moving until
-   * its move is taken or cancelled.
+   * the destination has taken it over or the move is cancelled.
    */
   #hasTurn(): boolean {
     const after = this.source.wishes?.after
@@ -329,8 +335,8 @@ export class Outbound {
             () => ({ kind: 'stopped' }),
           )
         if (effect.action === 'send-memory') return this.#sendMemory()
-        // The capture waits for running commands, because a QEMU that starts or exits would break it. The next tick
-        // retries.
+        // The capture of the VM's disks waits for operators' commands for the guest, because a QEMU that starts or
+        // exits would break it. The next tick retries.
         if (effect.action === 'update' && this.#commands > 0) return
         return this.#guest<CapturedDisk[]>(
           effect.action,
@@ -366,8 +372,8 @@ export class Outbound {
             vm,
             epoch: this.source.epoch,
             why: why || 'cancelled',
-            // The mesh's log has already decided a move between sites, so the site's entry just names its current
-            // generation.
+            // The mesh's log has already decided a move between sites, so the cancel entry in the site's log just names
+            // the current generation of the site's log.
             ...(this.source.scope === 'mesh'
               ? onlyIn(agreement.site, generationOf(agreement.site.state))
               : this.#onlyGeneration()),
@@ -441,7 +447,8 @@ export class Outbound {
       // not have the mesh's entry yet.
       const changed = this.#recordedSpec !== spec && { spec }
       const mark = { m, vm, to, host, epoch, wanted, ...supportsNamed(agreement.site), ...changed }
-      // A move that the site's log has marked is resumed after a restart, so its options must be on disk first.
+      // A move that is recorded in the site's log is resumed after a restart, so its options are written to disk before
+      // it is proposed.
       return vms.moving.note(this.#note(), (noted) =>
         noted.ok ? agreement.proposeSite({ kind: 'vm-move', ...mark }, done) : done(noted),
       )
@@ -485,8 +492,8 @@ export class Outbound {
     this.#actions.run('cancel', (done) => {
       const settle: Done<unknown> = (outcome) => {
         done()
-        // The site's log answers with the VM's epoch. An empty answer means that the log has no such VM: it was taken,
-        // and has left or was deleted since.
+        // The site's log answers the cancel with the VM's epoch. An empty answer means that the log has no such VM: the
+        // move's destination took it over, and it has left or was deleted since.
         const isGone = scope === 'site' && outcome.ok && (outcome.value ?? null) === null
         const isTaken = isGone || (!outcome.ok && outcome.failure.code === 'MOVE_TAKEN')
         this.#to.isUncertain = !outcome.ok && outcome.failure.code === 'UNCERTAIN'
@@ -505,7 +512,10 @@ export class Outbound {
     return generationOf(this.#deps.agreement[this.source.scope].state)
   }
 
-  /** Returns the only generation in which the move can have been taken, as a field that the log checks. */
+  /**
+   * Returns the only generation of the Raft log in which the destination can have taken the VM, as a command field that
+   * the log checks.
+   */
   #onlyGeneration(): ReturnType<typeof onlyIn> {
     const { promisedIn = this.#generation(), scope } = this.source
     return onlyIn(this.#deps.agreement[scope], promisedIn)

@@ -20,7 +20,7 @@ export type Moves = Params<'vm.move-batch'> & {
   readonly drains?: { readonly id: PeerId; readonly name: string }
 }
 
-/** The timeout of a step's forecast. After it, the move starts without a forecast. */
+/** The timeout for forecasting a move that is a step of a plan. After it, the move starts without a forecast. */
 const FORECAST_MS = 15_000
 /** The timeout for creating a move's job, which includes the checks at both hosts. */
 const START_MS = 30_000
@@ -133,8 +133,8 @@ export const MOVE: StepKind = {
 }
 
 /**
- * Makes a request with the step's planned destination. A drain must empty its host, so it falls back to any other host
- * if the planned host refuses.
+ * Makes a request with the destination that a plan has chosen for one of its moves. A drain must empty its host, so it
+ * falls back to any other host if the planned host refuses.
  */
 function* toDestination<T>(scene: Scene, request: (to: string) => Routine<T>): Routine<T> {
   const { to } = paramsOf(scene)
@@ -149,7 +149,7 @@ const paramsOf = ({ plan, step }: Scene): Params<'vm.forecast'> => ({
   name: step.subject,
 })
 
-/** Shortens a forecast, because a step stores only about a kilobyte of it. */
+/** Shortens a move's forecast, because a step of a plan stores only about a kilobyte of it. */
 const brief = ({ choice, ...forecast }: Answer<'vm.forecast'>): Answer<'vm.forecast'> => ({
   ...forecast,
   ...(choice && { choice: { offers: choice.offers.slice(0, 2), refusals: choice.refusals.slice(0, 1) } }),

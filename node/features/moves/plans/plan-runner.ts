@@ -57,7 +57,7 @@ type Dependencies = {
   readonly timeoutMs: number
 }
 
-/** The part of the state of a step in a plan of moves that is kept in memory and not in the site's log. */
+/** The part of the state of a plan's step that is kept in memory and not in the site's log. */
 type Memory = {
   isBusy: boolean
   isWaiting: boolean

@@ -35,10 +35,7 @@ import type { Context, Handlers } from '../context.ts'
 
 /** The interval at which the jobs of a plan are polled. */
 const LOOK_MS = 250
-/**
- * The time that a step of a plan of moves waits for an unreachable peer. It equals the time that a move waits for its
- * network link.
- */
+/** The time that a plan's step waits for an unreachable peer. It equals the time that a move waits for its network link. */
 const AWAY_MS = 30 * 60_000
 
 /** The failure for a plan that no log can store. The command line then runs the plan itself. */

@@ -30,7 +30,7 @@ export type StepKind = {
   isPassing(failure: Pick<End, 'code' | 'error'> & { readonly cause?: unknown }): boolean
 }
 
-/** Serializes a value for a field of a step in a plan of moves. Returns an empty string if the JSON is too long. */
+/** Serializes a value for a field of a plan's step. Returns an empty string if the JSON is too long. */
 export function stepJson(value: unknown): string {
   const json = value === undefined ? '' : clippedJson(value, STEP_TEXT_MAX / 3)
   return json.length <= STEP_TEXT_MAX ? json : ''
