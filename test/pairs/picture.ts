@@ -12,6 +12,7 @@ import { withoutDiskHistory } from '../../node/vm/disk-slots.ts'
 /** They change by themselves, or repeat the host, the machine or the spec. */
 const UNCOMPARED = [
   'ageMs',
+  'cause',
   'copy',
   'cpuSeconds',
   'epoch',
