@@ -68,7 +68,8 @@ function watch(group: keyof Machines, watched: Machines[keyof Machines]): void {
   const machine = machines[group]
   const logs = new WeakMap<object, { log: Log; state: string }>()
   const encoded = (state: object): string => Buffer.from(machine.state.encode(state)).toString('base64')
-  watched.apply = (state, command, level, nowMs) => {
+  // The state machines of the first release are not told their level.
+  watched.apply = (state, command, level = FEATURE_LEVEL, nowMs) => {
     const start = encoded(state)
     const known = logs.get(state)
     const log = known?.state === start ? known.log : { group, from, start, entries: [] }
@@ -114,6 +115,8 @@ function varied(command: Command, dice: Random): Command {
 }
 
 function isReadable({ group }: Log, command: Command, level: number): boolean {
+  // The first release refused a spec with volumes before it proposed anything.
+  if (commit === FIRST && String(command['spec']).includes('"volume"')) return false
   try {
     machines[group].command.encode(command)
     machines[group].command.encode(command, level)

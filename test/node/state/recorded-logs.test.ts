@@ -13,13 +13,22 @@ const files = readdirSync(LOGS_FOLDER).map((file) => ({
   logs: JSON.parse(brotliDecompressSync(readFileSync(join(LOGS_FOLDER, file))).toString()) as Log[],
 }))
 
+/**
+ * The releases differ in one answer, so no version can match them all. When a site refuses to cancel a move that it does
+ * not know, the first release names the destination of the VM's other move, and the later releases name no host.
+ */
+const isKnownDifference = (file: string, recorded: string, now: string): boolean =>
+  file.startsWith('f0b43af') &&
+  now === recorded.replace(/("code":"UNCERTAIN".*"group":"site","host":")\w+/, '$1')
+
 for (const { file, logs } of files)
   test(`the logs in ${file} give the same answers and states`, (t) => {
     for (const log of logs) {
       const state = startOf(machines[log.group], log)
       for (const [at, entry] of log.entries.entries()) {
         const now = applied(machines[log.group], state, entry)
-        if (now.answer !== entry.answer || now.digest !== entry.digest)
+        const isSameAnswer = now.answer === entry.answer || isKnownDifference(file, entry.answer, now.answer)
+        if (!isSameAnswer || now.digest !== entry.digest)
           t.deepEqual(now, entry, `${log.group}, ${log.from}, entry ${at}`)
       }
     }
