@@ -20,7 +20,7 @@ const VM_LIST: Uses = {
   'node/cli/credentials/key-file.ts': 'the rows of backup',
   protocols: 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
-  'storage/{pipe-path,zeros,images/image-reader,files/{import/{byte-stream,pipe-frames},system/{durable,holes}}}.ts':
+  'storage/{pipe-path,zeros,images/image-reader,files/{import/{byte-stream,pipe-frames},system/{durable,full-writes,holes}}}.ts':
     'commands that name files',
   '{node/cluster/peers/restart*,protocols/roles/{spread,targets}}.ts': 'the row of peer restart',
   'node/reconcile/stop-order.ts': 'the row of vm failover',
