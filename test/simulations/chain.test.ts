@@ -18,6 +18,13 @@ const LOST_SITE = readScript(`
 60.000 cove-1! death 45s
 `)
 
+/** Too rare as well: an operator deletes the disks that a move has left behind. */
+const KEPT_COPY = readScript(`
+20 office-1$ godwit vm create db --host hill-1 --image base
+25 hill-1$ godwit vm move db --to hill-2 --mode cold --yes
+35 hill-1$ godwit image kept db --delete --yes
+`)
+
 longSerial(
   'the seeds of CI hold; in them every operation succeeds, and every key of a spec is used',
   async (t) => {
@@ -25,8 +32,12 @@ longSerial(
       t.deepEqual(findings.map(printFinding), [], `npm run simulate -- chain --seed ${seed}`)
       t.true(counts.commands >= 100)
     })
-    const { findings, reached } = await runHere(CHAIN, { ...JOB, script: LOST_SITE }, 1)
-    t.deepEqual(findings.map(printFinding), [])
+    const reached: string[] = []
+    for (const script of [LOST_SITE, KEPT_COPY]) {
+      const report = await runHere(CHAIN, { ...JOB, script }, 1)
+      t.deepEqual(report.findings.map(printFinding), [])
+      reached.push(...report.reached)
+    }
     t.deepEqual(
       total.leftOut.filter((each) => !reached.includes(each)),
       [],
