@@ -69,7 +69,8 @@ function watch(group: keyof Machines, watched: Machines[keyof Machines]): void {
   const logs = new WeakMap<object, { log: Log; state: string }>()
   const encoded = (state: object): string => Buffer.from(machine.state.encode(state)).toString('base64')
   // The state machines of the first release are not told their level.
-  watched.apply = (state, command, level = FEATURE_LEVEL, nowMs) => {
+  watched.apply = (state, command, given, nowMs) => {
+    const level = commit === FIRST ? FEATURE_LEVEL : given
     const start = encoded(state)
     const known = logs.get(state)
     const log = known?.state === start ? known.log : { group, from, start, entries: [] }
