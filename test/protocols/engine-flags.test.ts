@@ -16,6 +16,8 @@ async function isCompiled(pieceBytes: number): Promise<boolean> {
     console.log(%ActiveTierIsSparkplug(work))`
   const { stdout } = await promisify(execFile)(process.execPath, [
     ...FLAGS,
+    // On a busy machine, the compiler's own thread may not finish before the program ends.
+    '--no-concurrent-sparkplug',
     '--input-type=module',
     '-e',
     program,
