@@ -18,7 +18,7 @@ import { fleetAt, type Membership, membership, membershipIn, withMember } from '
 import { agreedMs, deletedUnder, reservationFields, type SiteState, type SiteVm } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
-import { full, hasEpoch, nameTaken } from './checks.ts'
+import { full, hasEpoch, nameTaken, stale } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
 import { whyNotBrought } from '../volumes.ts'
 
@@ -129,8 +129,7 @@ export const ARRIVALS = {
       const isComplete = generationOf(state) === 0 && at.level >= MOVES_ACROSS_RECOVERIES
       const isOwn = known?.host === vm.host && compareEpochs(known.epoch, vm.epoch) === 0
       if (vm.version !== undefined) {
-        if (known !== undefined && isMergedWithOlder(vm, known))
-          return failed({ code: 'STALE', what: known.name, expected: 'unchanged', found: 'changed' })
+        if (known !== undefined && isMergedWithOlder(vm, known)) return stale(known.name)
         if (isOwn) storeMerged(state, id, vm, at)
       } else if (isOwn && takesDisksFrom(state, at.level, vm.host))
         changeRecord(state, known, { spec: withDisksOf(vm, known) }, at)

@@ -41,3 +41,7 @@ export const full = (state: SiteState): Failure | undefined =>
   Object.keys(state.vms).length + Object.keys(state.reservations).length >= SITE_VMS_MAX
     ? { code: 'RATE_LIMITED', what: { say: 'vms-of-site' }, retryAfterMs: 0 }
     : undefined
+
+/** Refuses a command because `what` has changed since its proposer read it. */
+export const stale = (what: string): Outcome<never> =>
+  failed({ code: 'STALE', what, expected: 'unchanged', found: 'changed' })

@@ -19,7 +19,7 @@ import { fleetAt, fleetOfVm, fleetVersion, head, member, membershipIn, withMembe
 import { agreedMs, type SiteState, type SiteVm } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { specText, wanted } from '../vm-spec.ts'
-import { busy, hasEpoch, noVm } from './checks.ts'
+import { busy, hasEpoch, noVm, stale } from './checks.ts'
 import { overQuota } from '../quotas.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { whyNotHeld } from '../volumes.ts'
@@ -152,6 +152,3 @@ export function whyNoFit(state: SiteState, vm: SiteVm, level = FLEETS): Failure 
   const { [vm.id]: _, ...vms } = state.vms
   return noRoom({ ...state, vms }, vm.host, vm) ?? overQuota(state, vm, level)
 }
-
-const stale = (what: string): Outcome<never> =>
-  failed({ code: 'STALE', what, expected: 'unchanged', found: 'changed' })
