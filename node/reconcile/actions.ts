@@ -62,7 +62,9 @@ function keptCopyDetails({ grant, moveNote, promise }: LocalVm, { clock }: Actio
  * The timeout for a guest's shutdown. A guest that takes longer is reported as a failure, though it may still shut down
  * later.
  */
-const POWER_OFF_MS = 60_000
+export const POWER_OFF_MS = 60_000
+/** The longest time for which a slow disk may delay the stop of a VM. */
+const RECORD_MS = 1_000
 const NO_EPOCH: Epoch = [0, 0, 0, 0]
 
 export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = {
@@ -125,6 +127,10 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
   },
 }
 
+/**
+ * Shuts a guest down for a stop, a deletion, an update or the host's own shutdown. The shutdown goes ahead even if it
+ * cannot be recorded, because the VM's grant (this host's record of the VM) already says what follows it.
+ */
 export function powerOff(
   local: LocalVm,
   ports: ShutdownPorts,
@@ -132,12 +138,14 @@ export function powerOff(
   graceMs = POWER_OFF_MS,
 ): void {
   local.isPoweringOff = true
-  ports.pendingWork.beginShutdown(local.vm, () =>
-    ports.guests.powerOff(local.vm, graceMs, guestEnded(local, done)),
-  )
+  const proceed = (): void => ports.guests.powerOff(local.vm, graceMs, guestEnded(local, done))
+  ports.pendingWork.write({ kind: 'shutdown', vm: local.vm }, proceed, RECORD_MS)
 }
 
-/** Ends the guest for an operator or a move. Reconciliation leaves the VM alone meanwhile. */
+/**
+ * Ends the guest for a restart or a move. Reconciliation leaves the VM alone meanwhile. A shutdown that cannot be
+ * recorded does not begin, because the peer's next process would take it for the guest's own, and leave the VM off.
+ */
 export function endGuest(
   local: LocalVm,
   kind: 'kill' | 'power-off',
@@ -149,8 +157,15 @@ export function endGuest(
     done(outcome)
   }
   local.operation = kind
-  if (kind === 'kill') ports.guests.kill(local.vm, guestEnded(local, ended))
-  else powerOff(local, ports, ended)
+  if (kind === 'kill') return ports.guests.kill(local.vm, guestEnded(local, ended))
+  const work = { kind: 'shutdown', vm: local.vm } as const
+  ports.pendingWork.write(work, (written) => {
+    local.isPoweringOff ||= written.ok
+    if (written.ok) return ports.guests.powerOff(local.vm, POWER_OFF_MS, guestEnded(local, ended))
+    // The record of an earlier request stays, because the guest may still obey that request.
+    if (!local.isPoweringOff) ports.pendingWork.end(work)
+    ended(written)
+  })
 }
 
 const guestEnded =

@@ -68,6 +68,8 @@ export type LocalVm = {
    * decision.
    */
   isPoweringOff: boolean
+  /** The time until which the guest may be obeying a shutdown request that an older release has left no record of. */
+  unrecordedUntilMs?: number
   /** Whether an operator asked for a start since this machine booted, which overrides `autostart: false`. */
   isStartRequested: boolean
   /** The time since which this VM waits for a VM that it depends on; 0 if all its dependencies run. */

@@ -9,18 +9,15 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { codec } from '../../protocols/codec.ts'
-import { imageId, name, ulid, vmId, type VmId } from '../../protocols/ids.ts'
-import { DISKS_MAX } from '../../protocols/limits.ts'
-import { type Done, must } from '../../protocols/outcome.ts'
+import { imageId, name, ulid, vmId } from '../../protocols/ids.ts'
+import { DISKS_MAX, WRITE_HANG_MS } from '../../protocols/limits.ts'
+import { type Done, failed, must } from '../../protocols/outcome.ts'
 import { list, type Of, record, tagged } from '../../protocols/shape.ts'
 import { hasSum, withSum } from '../../storage/checksums.ts'
 import { key } from '../../storage/keyspace.ts'
 import type { Store } from '../../storage/store.ts'
 import { attempt, type Routine, waitFor } from '../base/routine.ts'
 import { orAfter } from '../base/tasks.ts'
-
-/** The longest time for which a slow disk may delay the shutdown of a guest. */
-const WRITE_MS = 1_000
 
 /** `images` are the VM's disks, and its UEFI variables, user data and memory. They stay until the record ends. */
 const proposal = record({ origin: ulid, name, images: list(imageId, DISKS_MAX + 3) })
@@ -68,21 +65,13 @@ export class PendingWork {
 
   /**
    * Records a proposal that is about to be sent. The caller must call `release`, also after a failure.
-   * @throws GodwitError DISK_FULL or IO, in which case the proposal must not be sent.
+   * @throws GodwitError DISK_FULL, IO or TIMEOUT, in which case the proposal must not be sent.
    */
   *beginProposal(work: Proposal): Routine {
     this.#held.add(work.origin)
-    const written = yield* attempt(waitFor<void>((done) => this.#write(work, true, done)))
+    const written = yield* attempt(waitFor<void>((done) => this.write(work, done)))
     if (!written.ok) this.end(work)
     must(written)
-  }
-
-  /**
-   * Records a shutdown, and calls `proceed` even if the disk is full or hangs, because a guest can always be stopped.
-   * The write is not synced, since a power cut ends the guest too.
-   */
-  beginShutdown(vm: VmId, proceed: () => void): void {
-    this.#write({ kind: 'shutdown', vm }, false, orAfter(this.#ports.clock, WRITE_MS, proceed, proceed))
   }
 
   /**
@@ -98,13 +87,17 @@ export class PendingWork {
     if (this.#records.delete(at)) this.#ports.store.write([{ kind: 'del', key: at }], false, () => {})
   }
 
-  #write(work: Work, isSynced: boolean, done: Done<void>): void {
+  /** Stores a record. The record of a shutdown is not synced, because a power cut ends the guest too. */
+  write(work: Work, done: Done<void>, afterMs = WRITE_HANG_MS): void {
+    const { clock, store } = this.#ports
     const at = keyOf(work)
+    const value = withSum(at, workRecord.encode(work))
+    const late = (): void => done(failed({ code: 'TIMEOUT', what: 'a write to the data folder', afterMs }))
     this.#records.set(at, work)
-    this.#ports.store.write(
-      [{ kind: 'put', key: at, value: withSum(at, workRecord.encode(work)) }],
-      isSynced,
-      done,
+    store.write(
+      [{ kind: 'put', key: at, value }],
+      work.kind !== 'shutdown',
+      orAfter(clock, afterMs, late, done),
     )
   }
 }

@@ -28,7 +28,15 @@ import type { Machine, MachineEvent } from '../drivers/guests.ts'
 import { type CapturedDisk, lookUpDisks } from '../drivers/disks.ts'
 import { areDisksOf, areOutOfReach, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
-import { type ActionPorts, ACTIONS, guestBegan, guestStarted, makeDisks, prepareCopy } from './actions.ts'
+import {
+  type ActionPorts,
+  ACTIONS,
+  guestBegan,
+  guestStarted,
+  makeDisks,
+  POWER_OFF_MS,
+  prepareCopy,
+} from './actions.ts'
 import { Grants, recover } from './grants.ts'
 import { noteChange, noteExit, noteFailure, noteFound } from './guest-events.ts'
 import { GuestSearch } from './guest-search.ts'
@@ -159,6 +167,10 @@ export class Vms {
     recover(ports.store, (vm) => this.#local(vm))
     for (const work of this.pendingWork.released())
       if (work.kind === 'shutdown') this.#local(work.vm).isPoweringOff = true
+    // A grant without a version may have been written by an older release, which records only the shutdowns of moves.
+    for (const local of this.#vms.values())
+      if (local.grant?.version === undefined && local.moveNote === undefined)
+        local.unrecordedUntilMs = given.clock.nowMs() + POWER_OFF_MS
     drivers.follow(this.#vms, storedSpecOf, (vm) => {
       const grant = this.grantOf(vm)
       return grant?.deleting === true || deps.endedUnder(vm) !== undefined ? undefined : grant
@@ -707,6 +719,13 @@ export class Vms {
     this.#ports.guests.kill(local.vm, () => {})
   }
 
+  /** Whether the VM's stored grant shows that the peer's previous process may have asked the guest to shut down. */
+  #inheritsShutdown(local: LocalVm): boolean {
+    const { boot, unrecordedUntilMs = 0 } = local
+    if (boot !== undefined) return false
+    return this.#openRenewal(local) !== undefined || this.#ports.clock.nowMs() < unrecordedUntilMs
+  }
+
   #onEvent(event: MachineEvent): void {
     const { clock, events } = this.#ports
     if (event.kind === 'found') {
@@ -722,6 +741,7 @@ export class Vms {
     }
     if (event.kind !== 'exited') return
     const local = this.#vms.get(event.vm)
+    if (local !== undefined) local.isPoweringOff ||= this.#inheritsShutdown(local)
     const host = { isStarted: this.#isStarted, isEnding: this.power.isHostEnding }
     if (local === undefined || !noteExit(local, event, host, { clock, events })) return
     this.#deps.changed()

@@ -1,6 +1,7 @@
 import test from 'ava'
 import { failed, type Outcome } from '../../../../protocols/outcome.ts'
 import { key } from '../../../../storage/keyspace.ts'
+import { grant, type Grant } from '../../../../storage/records.ts'
 import { Mesh } from '../../mesh.ts'
 
 function site() {
@@ -39,17 +40,42 @@ test('a requested shutdown is remembered across a restart of the peer, however l
   t.is(mesh.vm('aa-2', id)?.wanted, 'stopped', "the guest's own shutdown counts right after a restart")
 })
 
-test('on a full disk a restore is not proposed, but a guest is still shut down', (t) => {
+test('on a full disk neither a restore nor a restart begins, but the host still shuts its guests down', (t) => {
   const { ended, host, id, mesh } = site()
+  const { vms } = mesh.context('aa-2')
   ended('vm.snapshot', { snapshot: 'one' })
+  const pid = vms.machineOf(id)?.pid
   host.store.full = true
   t.is(ended('vm.restore', { point: 'one', memory: false })?.code, 'DISK_FULL')
-  const outcomes: boolean[] = []
-  mesh.context('aa-2').vms.power.restart(id, false, ({ ok }) => outcomes.push(ok))
+  t.like(mesh.answer('aa-2', 'vm.restart', { name: 'web', kill: false }), { failure: { code: 'DISK_FULL' } })
   mesh.run(20_000)
-  t.deepEqual(outcomes, [true])
+  t.like(vms.machineOf(id), { pid, state: 'running' })
+  t.deepEqual(vms.pendingWork.released(), [])
   t.is(mesh.vm('aa-1', id)?.origin, undefined)
+  vms.power.shutDownHost({ limitMs: 20_000, kill: false }, () => {})
+  mesh.run(20_000)
+  t.false(vms.hasGuest(id))
 })
+
+for (const [seconds, wanted] of [
+  [15, 'running'],
+  [90, 'stopped'],
+] as const)
+  test(`a guest that shuts down ${seconds} s after an upgrade from a release without records is ${wanted}`, (t) => {
+    const { host, id, mesh } = site()
+    const { ports, vms } = mesh.context('aa-2')
+    mesh.run(5_000)
+    const { version: _, ...older } = vms.grantOf(id) as Grant
+    ports.store.write([{ kind: 'put', key: key('grant', id), value: grant.encode(older) }], true, () => {})
+    mesh.run(1_000)
+    host.kill()
+    host.start()
+    mesh.run(seconds * 1_000)
+    host.hypervisor.shutDownGuest(id)
+    mesh.run(10_000)
+    t.is(mesh.vm('aa-2', id)?.wanted, wanted)
+    t.is(mesh.context('aa-2').vms.runs(id), wanted === 'running')
+  })
 
 test('a restore with an unknown outcome is withdrawn after a restart, and one that succeeds leaves nothing', (t) => {
   const { ended, mesh, restart } = site()
