@@ -350,7 +350,7 @@ export const HOST_BRIDGES_MAX = 32
 export const HOST_LANS_MAX = 32
 /** The most deleted VMs that a site remembers, so that a late command of a move does not restore one. */
 export const TOMBSTONES_MAX = 1_024
-/** The most withdrawn proposals that a site remembers. Each failed restore, clone or drill adds at most one. */
+/** The most withdrawn proposals that a site remembers. Each failed restore, creation or drill adds one or two. */
 export const WITHDRAWALS_KEPT = 256
 /** The most join tokens. A token is remembered for a day after it expires, so that a late use is told why it is refused. */
 export const TOKENS_MAX = 256

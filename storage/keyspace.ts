@@ -45,7 +45,7 @@ export const KEYSPACE = {
   },
   work: {
     prefix: 'work/',
-    what: 'unfinished work: proposed restores and clones with their images, VMs of drills, and requested shutdowns',
+    what: 'unfinished work: proposed restores and clones with their images, VMs of drills, reserved addresses, and requested shutdowns',
   },
   doubt: {
     prefix: 'doubt/',

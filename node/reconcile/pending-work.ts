@@ -26,25 +26,26 @@ const workShape = tagged({
   disks: proposal,
   /** A log entry may create the VM `name` for a drill. That VM has to be deleted again. */
   drill: proposal,
+  /** The site's pool may have reserved IP addresses for a VM that no log entry has given them to. */
+  addresses: record({ origin: ulid }),
   /** This host has asked a guest to shut down, so the guest's end is not its own decision. */
   shutdown: record({ vm: vmId }),
 })
 const workRecord = codec('pending work', workShape)
 export type Work = Of<typeof workShape>
-export type Proposal = Exclude<Work, { kind: 'shutdown' }>
+export type Proposal = Extract<Work, { kind: 'disks' | 'drill' }>
 
-export const keyOf = (work: Work): string =>
-  work.kind === 'shutdown' ? key('work', work.vm) : key('work', work.origin, work.name)
+export function keyOf(work: Work): string {
+  if (work.kind === 'shutdown') return key('work', work.vm)
+  return work.kind === 'addresses' ? key('work', work.origin) : key('work', work.origin, work.name)
+}
 
-type Ports = { readonly clock: Clock; readonly store: Store }
+type Ports = { readonly clock: Clock; readonly store: Store; readonly changed: () => void }
 
 export class PendingWork {
   readonly #ports: Ports
   readonly #records = new Map<string, Work>()
-  /**
-   * The origin ids, each of which identifies a restore, a failover or a creation from a recovery point, whose jobs
-   * still run in this process.
-   */
+  /** The ids of the proposals whose jobs or commands still run in this process. */
   readonly #held = new Set<string>()
 
   constructor(ports: Ports) {
@@ -54,7 +55,7 @@ export class PendingWork {
   }
 
   proposals(): Proposal[] {
-    return [...this.#records.values()].filter((work) => work.kind !== 'shutdown')
+    return [...this.#records.values()].filter((work) => work.kind === 'disks' || work.kind === 'drill')
   }
 
   released(): Work[] {
@@ -67,7 +68,7 @@ export class PendingWork {
    * Records a proposal that is about to be sent. The caller must call `release`, also after a failure.
    * @throws GodwitError DISK_FULL, IO or TIMEOUT, in which case the proposal must not be sent.
    */
-  *beginProposal(work: Proposal): Routine {
+  *beginProposal(work: Exclude<Work, { kind: 'shutdown' }>): Routine {
     this.#held.add(work.origin)
     const written = yield* attempt(waitFor<void>((done) => this.write(work, done)))
     if (!written.ok) this.end(work)
@@ -79,7 +80,7 @@ export class PendingWork {
    * (node/features/vms/work-completion.ts). The caller proposes nothing with that origin afterwards.
    */
   release(origin: string): void {
-    this.#held.delete(origin)
+    if (this.#held.delete(origin)) this.#ports.changed()
   }
 
   end(work: Work): void {

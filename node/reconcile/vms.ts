@@ -103,7 +103,7 @@ export class Vms {
       (vm, name, outcome) => this.#returned(this.#local(vm), name, outcome),
       (vm) => given.drivers.workOn(vm),
     )
-    this.pendingWork = new PendingWork(given)
+    this.pendingWork = new PendingWork({ ...given, changed: () => deps.changed() })
     const ports = {
       ...given,
       pendingWork: this.pendingWork,

@@ -28,7 +28,7 @@ import {
 import { dictionary, integer, list, type Of, optional, record, since, text } from '../../protocols/shape.ts'
 import { entries } from './network-entries.ts'
 import { generation, generationOf, type Recovering } from './recovery.ts'
-import { FLEETS } from '../../protocols/features.ts'
+import { FLEETS, OWNED_FACTS } from '../../protocols/features.ts'
 
 const BLOCK_SIZE = { min: 4, max: 64 }
 const ADDRESSES_MAX = BLOCKS_MAX * BLOCK_SIZE.max
@@ -70,11 +70,18 @@ export type MeshNetwork = Of<typeof networkShape>
 /** The mesh's networks, by id. */
 export const networks = dictionary(networkShape, NETWORKS_MAX)
 
+const issue = record({
+  holder: text(64, 0),
+  serial,
+  /** The proposal that the address is reserved for until a VM gets it, and the generation of the log at that time. */
+  reserved: since(OWNED_FACTS, optional(record({ id: ulid, generation }))),
+})
+
 export const poolFields = { id: ulid, generation, meshGeneration: generation }
 export const pool = record({
   ...poolFields,
   /** The issued addresses, by network and address. `holder` is empty once the address is free again. */
-  issued: dictionary(dictionary(record({ holder: text(64, 0), serial }), ADDRESSES_MAX), 2 * NETWORKS_MAX),
+  issued: dictionary(dictionary(issue, ADDRESSES_MAX), 2 * NETWORKS_MAX),
   /**
    * The addresses from other sites' pools that became free here. They stay in this list until the mesh's log has
    * recorded their return.
@@ -162,6 +169,18 @@ export function freeAddresses(network: MeshNetwork, { id, issued }: Pool): Issue
     }
   return free.sort((a, b) => a.serial - b.serial)
 }
+
+/** Whether the pool has freed an address since it issued the address under this serial number. */
+export function isReleased(from: Pool | undefined, held: IssuedAddress): boolean {
+  const own = from?.issued[held.network]?.[held.address]
+  return own !== undefined && own.serial - Number(own.holder !== '') >= held.serial
+}
+
+/** Returns the pool's entries for the addresses that were issued for a proposal, and that no VM has got. */
+export const reservedFor = (from: Pool | undefined, id: string): Of<typeof issue>[] =>
+  Object.values(from?.issued ?? {})
+    .flatMap((addresses) => Object.values(addresses))
+    .filter(({ reserved }) => reserved?.id === id)
 
 /** Frees an address whose holder is gone. An address of another site's pool is queued for its return. */
 export function release(from: Pool | undefined, held: IssuedAddress): void {

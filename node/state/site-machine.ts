@@ -16,7 +16,7 @@ import { QUEUE_VERDICTS, queueable } from './site-commands/queue.ts'
 import { VMS } from './site-commands/vms.ts'
 import { emptySite, siteState, type SiteState } from './site.ts'
 import { SLEEP_COMMANDS } from './site-commands/sleep.ts'
-import { ADDRESS_COMMANDS } from './site-commands/addresses.ts'
+import { ADDRESS_COMMANDS, takingAddresses } from './site-commands/addresses.ts'
 import { PROJECT_COPY } from './site-commands/projects.ts'
 import { FLEET_ENTRIES } from './site-commands/fleets.ts'
 import { bringingVolumes, VOLUME_COMMANDS } from './site-commands/volumes.ts'
@@ -27,7 +27,7 @@ const rows = {
   ...HOSTS,
   ...IMAGES,
   ...VMS,
-  'vm-create': queueable(withdrawable(bringingVolumes(VMS['vm-create'], 'point'))),
+  'vm-create': queueable(withdrawable(takingAddresses(bringingVolumes(VMS['vm-create'], 'point')))),
   'vm-want': queueable(VMS['vm-want']),
   'vm-spec': queueable(VMS['vm-spec']),
   'vm-delete': queueable(VMS['vm-delete']),
@@ -41,6 +41,8 @@ const rows = {
   ...SLEEP_COMMANDS,
   ...POLICY_COMMANDS,
   ...ADDRESS_COMMANDS,
+  'address-issue': withdrawable(ADDRESS_COMMANDS['address-issue']),
+  'vm-addresses': takingAddresses(ADDRESS_COMMANDS['vm-addresses']),
   ...FLEET_ENTRIES,
   ...VOLUME_COMMANDS,
   ...STEPS,

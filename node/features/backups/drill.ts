@@ -13,7 +13,7 @@ import type { JobView } from '../../rpc/views.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { createFrom } from '../points/copy.ts'
-import { describePoint, releaseProposals } from '../points/point-jobs.ts'
+import { describePoint } from '../points/point-jobs.ts'
 import { showVm } from '../vms/list.ts'
 import { readBackup, startVmJob, whyNotRestored } from './backup-jobs.ts'
 import { repositoryAt } from './repository.ts'
@@ -88,7 +88,7 @@ export const drillName = ({ id, subject }: Pick<JobView, 'id' | 'subject'>): str
  */
 export function* cleanUpDrill(context: Context, job: Job): Routine {
   const isDone = (): boolean => context.vms.pendingWork.proposals().every(({ origin }) => origin !== job.id)
-  releaseProposals(context, job.id)
+  context.vms.pendingWork.release(job.id)
   job.phase('cleaning up')
   if (yield* poll(CANCELLED_MS, isDone)) return
   yield* poll(CLEAN_UP_MS, () => isDone() || job.signal.aborted, AGAIN_MS)

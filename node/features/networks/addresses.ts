@@ -2,15 +2,23 @@
  * Issues addresses from the pool of this peer's site (node/state/networks.ts). It needs no other site while the pool
  * has free addresses.
  */
-import type { Failure } from '../../../protocols/errors.ts'
-import { NETWORKS } from '../../../protocols/features.ts'
-import type { VmId } from '../../../protocols/ids.ts'
+import { type Failure, failureOf } from '../../../protocols/errors.ts'
+import { NETWORKS, OWNED_FACTS } from '../../../protocols/features.ts'
+import { newUlid, type VmId } from '../../../protocols/ids.ts'
 import { ADDRESSES_OF_VM_MAX } from '../../../protocols/limits.ts'
 import type { IssuedAddress } from '../../../protocols/networks.ts'
 import { failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine } from '../../base/routine.ts'
 import type { MeshState } from '../../state/mesh.ts'
-import { freeAddresses, freeBlocks, networkNamed, openPool, unreported } from '../../state/networks.ts'
+import {
+  freeAddresses,
+  freeBlocks,
+  isReleased,
+  networkNamed,
+  openPool,
+  reservedFor,
+  unreported,
+} from '../../state/networks.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteState } from '../../state/site.ts'
 import { memory } from '../../toolkit/feature.ts'
@@ -28,22 +36,31 @@ type Vm = { readonly id: VmId; readonly spec: string; readonly addresses?: Issue
  */
 const ARRIVAL_MS = 1_000
 /**
- * The failures that prove that no log has the VM, so that its addresses can be released. After any other failure they
- * stay allocated.
+ * The failures that prove that no log has the VM, so that its addresses can be released at once.
  */
 const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'NAME_TAKEN',
+  'NO_ADDRESS',
   'NO_HOST',
   'NOT_FOUND',
   'BUSY',
+  'SITE_LIMITED',
   'VOLUME_REFUSED',
 ])
 
 /** The IP addresses whose allocation this peer is proposing to the site's log. */
 const proposedBy = memory(() => new Set<string>())
 
-/** @param holder The id of a VM, or of whatever else gets the address. */
-export function issueAddress(context: Context, network: string, holder: string): Routine<IssuedAddress> {
+/**
+ * @param holder The id of a VM, or of whatever else gets the address.
+ * @param origin The id of the pending work that the address is reserved for.
+ */
+export function issueAddress(
+  context: Context,
+  network: string,
+  holder: string,
+  origin?: string,
+): Routine<IssuedAddress> {
   const proposed = proposedBy(context)
   // The proposal is retried, because another peer of the site may choose the same address at the same moment.
   return retryOutdated(function* () {
@@ -51,7 +68,7 @@ export function issueAddress(context: Context, network: string, holder: string):
     const issue = must(nextIssue(context, network))
     proposed.add(issue.held.address)
     try {
-      yield* proposeSite(context, { ...issue, holder })
+      yield* proposeSite(context, { ...issue, holder, ...(origin && { origin: { id: origin } }) })
       return issue.held
     } finally {
       // The address is excluded until the next turn of the event loop, so that an immediate retry skips it too. This
@@ -68,7 +85,8 @@ export function* releaseAddresses(context: Context, addresses: IssuedAddress[]):
 
 /**
  * Issues an address for each NIC that lacks one, and runs `commit` with all the VM's addresses. `commit` gets
- * `undefined` if no new address was needed.
+ * `undefined` if no new address was needed. The issue is recorded as pending work, so addresses that the VM does not get
+ * return to the pool, even after a crash of this peer.
  */
 export function* withAddresses(
   context: Context,
@@ -79,20 +97,32 @@ export function* withAddresses(
   const names = unaddressed(mesh.state, site.state, vm)
   if (names.length === 0) return yield* commit(undefined)
   const issued: IssuedAddress[] = []
-  try {
-    for (const name of names) issued.push(yield* issueAddress(context, name, vm.id))
-  } finally {
-    if (issued.length < names.length) yield* releaseAddresses(context, issued)
-  }
   const used = networksIn(vm)
   // The address of a removed NIC is kept. The running guest may still have the NIC, and a new NIC on that network gets
   // the same address.
   const kept = (vm.addresses ?? [])
     .filter(({ name }) => !names.includes(name))
     .sort((a, b) => Number(used.includes(a.name)) - Number(used.includes(b.name)))
-  const outcome = yield* attempt(commit([...kept, ...issued].slice(-ADDRESSES_OF_VM_MAX)))
-  if (!outcome.ok && REFUSALS.has(outcome.failure.code)) yield* releaseAddresses(context, issued)
-  return must(outcome)
+  const { pendingWork } = context.vms
+  const origin = newUlid(context.ports.clock.wallMs(), context.ports.dice)
+  const work = site.level >= OWNED_FACTS ? ({ kind: 'addresses', origin } as const) : undefined
+  let isDecided = false
+  try {
+    if (work) yield* pendingWork.beginProposal(work)
+    for (const name of names) issued.push(yield* issueAddress(context, name, vm.id, work?.origin))
+    const answer = yield* commit([...kept, ...issued].slice(-ADDRESSES_OF_VM_MAX))
+    // A repeated creation of the same VM succeeds without taking its new addresses, which then are still reserved.
+    isDecided = reservedFor(site.state.pool, origin).length === 0
+    return answer
+  } catch (error) {
+    const isRefused = REFUSALS.has(failureOf(error).code)
+    isDecided = isRefused && issued.length === 0
+    if (isRefused || issued.length < names.length) yield* releaseAddresses(context, issued)
+    throw error
+  } finally {
+    if (work && isDecided) pendingWork.end(work)
+    pendingWork.release(origin)
+  }
 }
 
 /**
@@ -124,10 +154,8 @@ export const unaddressed = (mesh: MeshState, site: SiteState, vm: Vm): string[] 
     const held = vm.addresses?.find((each) => each.name === name)
     const network = networkNamed(mesh, name)
     if (held === undefined || network === undefined) return held === undefined
-    const { address, serial } = held
-    const own = site.pool?.issued[network.id]?.[address]
-    const released = own === undefined ? 0 : own.serial - Number(own.holder !== '')
-    return held.network !== network.id || Math.max(released, network.returned[address] ?? 0) >= serial
+    const isReturned = (network.returned[held.address] ?? 0) >= held.serial
+    return held.network !== network.id || isReturned || isReleased(site.pool, held)
   })
 
 function nextIssue(context: Context, name: string): Outcome<Issue> {

@@ -24,14 +24,7 @@ import { reachableHosts } from '../placement/reachable-hosts.ts'
 import { checkedDisks } from '../vms/creation.ts'
 import { findPoint, otherHolders, readPoint } from './catalog.ts'
 import { readBytes, storeBytes } from './host/attachments.ts'
-import {
-  captureSoon,
-  describePoint,
-  pullImages,
-  releaseProposals,
-  resolvePoint,
-  usePoint,
-} from './point-jobs.ts'
+import { captureSoon, describePoint, pullImages, resolvePoint, usePoint } from './point-jobs.ts'
 import type { Handlers } from './context.ts'
 
 /**
@@ -102,16 +95,12 @@ export const VM_EXPORT = {
     }
     const host = config.identity.peer
     const images = contentOf(disks, origin).map(({ image }) => image)
+    const { pendingWork } = context.vms
     try {
-      yield* context.vms.pendingWork.beginProposal({
-        kind: 'disks',
-        origin: origin.id,
-        name: written.name,
-        images,
-      })
+      yield* pendingWork.beginProposal({ kind: 'disks', origin: origin.id, name: written.name, images })
       return yield* askHere(context, 'vm.create-from', { spec, disks, origin, host, start: params.start })
     } finally {
-      releaseProposals(context, origin.id)
+      pendingWork.release(origin.id)
     }
   },
 } satisfies Handlers

@@ -20,7 +20,6 @@ import type { VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
 import { isFull } from '../images/store/quota.ts'
 import { showVm } from '../vms/list.ts'
-import { WORK_COMPLETION } from '../vms/work-completion.ts'
 import { damagedPoint, type Found, otherHolders, readPoint } from './catalog.ts'
 import type { Order } from './host/capturer.ts'
 import { imagesToFetch } from './host/delta-chains.ts'
@@ -200,13 +199,8 @@ export function* recordProposal(
   point: Point,
 ): Routine {
   const images = imagesOf(contentOf(point.disks, attachedTo(point)))
-  job.atEnd(() => releaseProposals(context, job.id))
+  job.atEnd(() => context.vms.pendingWork.release(job.id))
   yield* context.vms.pendingWork.beginProposal({ kind, origin: job.id, name, images })
-}
-
-export function releaseProposals({ loops, vms }: Context, origin: string): void {
-  vms.pendingWork.release(origin)
-  loops.wake(WORK_COMPLETION.name)
 }
 
 /**

@@ -3,6 +3,7 @@
  *
  *   disks      the log has applied or withdrawn the proposal, and the grant of a VM of this host refers to the images
  *   drill      the log has applied or withdrawn the proposal, and the VM is deleted
+ *   addresses  the log has withdrawn the proposal, which frees the addresses that no VM has got
  *   shutdown   the guest is known to have ended
  */
 import { OWNED_FACTS } from '../../../protocols/features.ts'
@@ -23,7 +24,8 @@ export const WORK_COMPLETION: Loop<Context> = {
   retryMs: 5_000,
   *run(context, key) {
     const work = dueWork(context).find((each) => keyOf(each) === key) as Work
-    if (work.kind !== 'shutdown') yield* settle(context, work)
+    if (work.kind === 'addresses') yield* proposeSite(context, { kind: 'origin-withdraw', id: work.origin })
+    else if (work.kind !== 'shutdown') yield* settle(context, work)
     if (awaitsHost(context, work)) return
     context.vms.pendingWork.end(work)
     // Images whose deletion has waited for this record of unfinished work to end are deleted now.
@@ -41,7 +43,7 @@ const dueWork = (context: Context): Work[] =>
  * run on this host).
  */
 function awaitsHost({ agreement, config, vms }: Context, work: Work): boolean {
-  if (work.kind === 'drill') return false
+  if (work.kind === 'drill' || work.kind === 'addresses') return false
   if (work.kind === 'shutdown') return vms.hasGuest(work.vm) || vms.view(work.vm)?.state === 'unknown'
   return Object.values(agreement.site.state.vms).some(
     ({ host, id, origin }) =>

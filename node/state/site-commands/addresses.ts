@@ -3,16 +3,17 @@
  * a recovery applies a `vm-create` that may never have been committed, and the lost log may have another entry in its
  * place.
  */
-import { NETWORKS } from '../../../protocols/features.ts'
+import { NETWORKS, OWNED_FACTS } from '../../../protocols/features.ts'
 import { ulid, vmId } from '../../../protocols/ids.ts'
 import { NETWORKS_MAX } from '../../../protocols/limits.ts'
-import { issuedAddress, issuedAddresses } from '../../../protocols/networks.ts'
+import { type IssuedAddress, issuedAddress, issuedAddresses } from '../../../protocols/networks.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
-import { list, text } from '../../../protocols/shape.ts'
-import { siteRow } from '../commands.ts'
-import { poolFields, release } from '../networks.ts'
+import { list, optional, record, since, text } from '../../../protocols/shape.ts'
+import { type AnyRow, type At, siteRow } from '../commands.ts'
+import { isReleased, poolFields, release } from '../networks.ts'
 import { OPERATOR, VOTER } from '../proposers.ts'
 import { generation, generationOf } from '../recovery.ts'
+import type { SiteState } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { busy, noVm } from './checks.ts'
 
@@ -48,26 +49,32 @@ export const ADDRESS_COMMANDS = {
   }),
 
   /** Issues an address to a holder. Fails with STALE if another entry has taken the address, or the pool has changed. */
-  'address-issue': siteRow({ pool: ulid, meshGeneration: generation, held: issuedAddress, holder: text(64) })(
-    {
-      ...OF_LEADER,
-      by: OPERATOR,
-      apply(state, { held: { address, network, serial }, holder, ...by }) {
-        const { pool } = state
-        const last = pool?.issued[network]?.[address]?.serial ?? 0
-        const isOpen =
-          pool?.id === by.pool &&
-          pool.generation === generationOf(state) &&
-          pool.meshGeneration === by.meshGeneration
-        if (!isOpen || serial !== last + 1)
-          return failed({ code: 'STALE', what: address, expected: `${serial - 1}`, found: `${last}` })
-        if (pool.issued[network] === undefined && Object.keys(pool.issued).length >= 2 * NETWORKS_MAX)
-          return failed({ code: 'RATE_LIMITED', what: { say: 'networks' }, retryAfterMs: 0 })
-        ;(pool.issued[network] ??= {})[address] = { holder, serial }
-        return ok(undefined)
-      },
+  'address-issue': siteRow({
+    pool: ulid,
+    meshGeneration: generation,
+    held: issuedAddress,
+    holder: text(64),
+    /** The proposal that the address is reserved for until a VM gets it (withdrawals.ts). */
+    origin: since(OWNED_FACTS, optional(record({ id: ulid }))),
+  })({
+    ...OF_LEADER,
+    by: OPERATOR,
+    apply(state, { held: { address, network, serial }, holder, origin, ...by }) {
+      const { pool } = state
+      const last = pool?.issued[network]?.[address]?.serial ?? 0
+      const isOpen =
+        pool?.id === by.pool &&
+        pool.generation === generationOf(state) &&
+        pool.meshGeneration === by.meshGeneration
+      if (!isOpen || serial !== last + 1)
+        return failed({ code: 'STALE', what: address, expected: `${serial - 1}`, found: `${last}` })
+      if (pool.issued[network] === undefined && Object.keys(pool.issued).length >= 2 * NETWORKS_MAX)
+        return failed({ code: 'RATE_LIMITED', what: { say: 'networks' }, retryAfterMs: 0 })
+      const reserved = origin && { id: origin.id, generation: pool.generation }
+      ;(pool.issued[network] ??= {})[address] = { holder, serial, ...(reserved && { reserved }) }
+      return ok(undefined)
     },
-  ),
+  }),
 
   /** Releases addresses that no VM has. A VM's addresses are released when the VM is deleted. */
   'addresses-release': siteRow({ addresses: issuedAddresses })({
@@ -92,3 +99,24 @@ export const ADDRESS_COMMANDS = {
     },
   }),
 }
+
+/**
+ * Wraps the definition of a command that gives a VM addresses. The command is refused if one of the new addresses was
+ * freed meanwhile, and otherwise ends their reservation.
+ */
+export const takingAddresses = <Row extends AnyRow<SiteState>>(row: Row): Row => ({
+  ...row,
+  apply(state: SiteState, command: { vm: string; addresses?: IssuedAddress[] }, at: At) {
+    const held = (): IssuedAddress[] => state.vms[command.vm]?.addresses ?? []
+    const freed = command.addresses?.find(
+      (each) => isReleased(state.pool, each) && !held().some(({ address }) => address === each.address),
+    )
+    if (freed && at.level >= OWNED_FACTS) return failed({ code: 'CANCELLED', what: freed.address })
+    const outcome = row.apply(state, command as never, at)
+    for (const { address, network, serial } of outcome.ok ? held() : []) {
+      const issue = state.pool?.issued[network]?.[address]
+      if (issue?.serial === serial) delete issue.reserved
+    }
+    return outcome
+  },
+})

@@ -45,6 +45,38 @@ class Shop extends PairMesh {
     }
   }
 
+  issued() {
+    const { pool } = this.context('aa-1').agreement.site.state
+    return Object.values(pool?.issued ?? {}).flatMap((each) => Object.entries(each))
+  }
+
+  holders(): string[] {
+    return this.issued().flatMap(([, { holder }]) => holder || [])
+  }
+
+  /** Restarts aa-1 while a creation waits for a command of this kind. Returns a function that delivers that command. */
+  crashAt(kind: string, isCommitted: boolean): () => Outcome<unknown> | undefined {
+    const { agreement } = this.context('aa-1')
+    const propose = agreement.proposeSite.bind(agreement)
+    let delayed: Parameters<typeof propose>[0]
+    agreement.proposeSite = (command, done) => {
+      if (command.kind !== kind) return propose(command, done)
+      delayed = command
+      if (isCommitted) propose(command, () => {})
+    }
+    this.ask('aa-1', 'vm.create', { spec: { ...specNamed('late'), nics }, start: true })
+    this.run(1_000)
+    this.host('aa-1').kill()
+    this.host('aa-1').start()
+    this.run(15_000)
+    return () => {
+      let answer: Outcome<unknown> | undefined
+      this.context('aa-1').agreement.proposeSite(delayed, (outcome) => (answer = outcome))
+      this.run(2_000)
+      return answer
+    }
+  }
+
   recover(at: string, group: string): void {
     byHand(this.host(at), (up) => this.host(at).recover(group, up))
     this.run(10_000)
@@ -111,6 +143,29 @@ test('an address follows its VM, and is free again once its site knows of the de
   mesh.run(30_000)
   t.regex(said(mesh.add('aa-1', { name: 'v1' })), /exists already/)
   t.deepEqual(mesh.fill('aa-1').addresses, [addresses[0]])
+})
+
+for (const kind of ['address-issue', 'vm-create'])
+  test(`no address is lost or given twice if the peer crashes while its ${kind} is delayed`, (t) => {
+    const mesh = new Shop('10.77.0.0/25', [1, 1])
+    const deliver = mesh.crashAt(kind, false)
+    t.deepEqual(mesh.holders(), [])
+    t.like(deliver(), { failure: { code: 'CANCELLED' } })
+    t.deepEqual(mesh.holders(), [])
+    t.deepEqual(mesh.context('aa-1').vms.pendingWork.released(), [])
+  })
+
+test('a VM keeps its address if the peer crashes before it learns of the creation', (t) => {
+  const mesh = new Shop('10.77.0.0/25', [1, 1])
+  must(mesh.add('aa-1'))
+  mesh.crashAt('vm-create', true)
+  const { vms, withdrawn } = mesh.context('aa-1').agreement.site.state
+  t.deepEqual(mesh.holders(), Object.keys(vms))
+  t.deepEqual(
+    Object.values(vms).map(({ addresses }) => addresses?.[0]?.address),
+    mesh.issued().map(([address]) => address),
+  )
+  t.is(withdrawn?.length, 1, 'only the interrupted creation is withdrawn')
 })
 
 long('every site gets a block before any gets a spare one', (t) => {
