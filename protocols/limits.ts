@@ -745,8 +745,10 @@ assert(RECENT_EVENTS_MAX < FOLLOWER_EVENTS_MAX)
 
 /** The interval between the telemetry samples that a host publishes to its site. */
 export const SAMPLE_MS = 5_000
-/** The interval at which a host tests its data folder with a synced write. More frequent writes would wear flash storage. */
+/** The interval at which a host tests whether it can write to its data folder. */
 export const WRITE_PROBE_MS = 30_000
+/** Only one of this many tests of a sound data folder writes data, because writes wear flash storage. */
+export const WRITE_DATA_EVERY = 10
 /** The interval of test writes while a host cannot write, so that the host takes VMs again soon after a repair. */
 export const WRITE_PROBE_AGAIN_MS = 5_000
 /** A data folder hangs if a test write takes this long. A disk that is only busy may take many seconds. */

@@ -113,7 +113,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
 
     disk,
 
-    probeWrite: (done) => answer(done, () => probeDataFolder(folder)),
+    probeWrite: (done, writesData) => answer(done, () => probeDataFolder(folder, writesData)),
 
     power: () => (isDischarging(supplies) ? 'battery' : 'mains'),
 

@@ -1,13 +1,18 @@
 /**
  * Finds out whether this host can write to its data folder. An idle host may write nothing for minutes, so the check
- * makes a write of its own, the probe. A failed write of a Raft log counts at once.
+ * opens and syncs a file of its own, the probe. Only a few probes write data. A failed write of a Raft log counts at once.
  *
  *   well ──a probe fails or hangs, or a log cannot be written──▶ faulty ──the probe and the logs succeed──▶ well
  *
  * Invariant: one probe runs at a time, so probes of a disk that hangs block only one thread.
  */
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
-import { WRITE_HANG_MS, WRITE_PROBE_AGAIN_MS, WRITE_PROBE_MS } from '../../protocols/limits.ts'
+import {
+  WRITE_DATA_EVERY,
+  WRITE_HANG_MS,
+  WRITE_PROBE_AGAIN_MS,
+  WRITE_PROBE_MS,
+} from '../../protocols/limits.ts'
 import type { WriteFault } from '../../protocols/telemetry/messages.ts'
 import type { HostFacts } from './history/host-facts.ts'
 
@@ -21,6 +26,7 @@ export class WriteCheck {
   fault: WriteFault | undefined
   readonly #host: Pick<HostFacts, 'probeWrite'>
   #startedMs = -Infinity
+  #probes = 0
   #isProbing = false
   #probeFailure: Failure | undefined
 
@@ -41,10 +47,12 @@ export class WriteCheck {
   #probe(nowMs: number): void {
     this.#startedMs = nowMs
     this.#isProbing = true
+    // Only a write of data proves that a fault has ended.
+    const writesData = this.#probes++ % WRITE_DATA_EVERY === 0 || this.fault !== undefined
     this.#host.probeWrite((outcome) => {
       this.#isProbing = false
       this.#probeFailure = outcome.ok ? undefined : outcome.failure
-    })
+    }, writesData)
   }
 }
 

@@ -18,23 +18,23 @@ for (const inside of ['.', 'disks'])
       spawnSync('mount', ['-t', 'tmpfs', '-o', `size=1m,nr_inodes=${INODES}`, 'godwit', disk]).status !== 0
     ) {
       t.log('SKIPPED: this test needs the right to mount a file system')
-      return t.notThrowsAsync(probeDataFolder(folder))
+      return t.notThrowsAsync(probeDataFolder(folder, false))
     }
     t.teardown(() => void execFileSync('umount', [disk]))
-    await probeDataFolder(folder)
+    await probeDataFolder(folder, true)
 
     execFileSync('mount', ['-o', 'remount,ro', disk])
-    await t.throwsAsync(probeDataFolder(folder), { message: /read-only/ })
+    await t.throwsAsync(probeDataFolder(folder, false), { message: /read-only/ })
     execFileSync('mount', ['-o', 'remount,rw', disk])
-    await probeDataFolder(folder)
+    await probeDataFolder(folder, true)
 
     t.throws(() => writeFileSync(join(disk, 'filler'), Buffer.alloc(2 * 1024 ** 2)))
-    await t.throwsAsync(probeDataFolder(folder), { message: /is full/ })
+    await t.throwsAsync(probeDataFolder(folder, false), { message: /is full/ })
     rmSync(join(disk, 'filler'))
-    await probeDataFolder(folder)
+    await probeDataFolder(folder, true)
 
     t.throws(() => {
       for (let file = 0; file < INODES; file++) writeFileSync(join(disk, String(file)), '')
     })
-    await t.throwsAsync(probeDataFolder(folder), { message: /no inode is free/ })
+    await t.throwsAsync(probeDataFolder(folder, false), { message: /no inode is free/ })
   })

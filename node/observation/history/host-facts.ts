@@ -27,8 +27,11 @@ export type HostFacts = {
   disk(): { readonly totalBytes: number; readonly freeBytes: number }
   /** Returns the total and free space of the file system that gets new chunks, which may be a pool's. */
   readonly storeDisk?: HostFacts['disk']
-  /** Tests the data folder with a synced write. On a disk that hangs, `done` is called only when the disk answers again. */
-  probeWrite(done: Done<void>): void
+  /**
+   * Tests the data folder by syncing a file, after a write to it if `writesData` is set. On a disk that hangs, `done` is
+   * called only when the disk answers again.
+   */
+  probeWrite(done: Done<void>, writesData: boolean): void
   /** Returns the host checks that fail. Absent if the configuration has no `hostChecks`. */
   readonly failedChecks?: () => FailedCheck[]
   /** Returns the power source, which is `mains` for a host without a battery. */

@@ -1,10 +1,11 @@
 /** A host that cannot write is named at every site, gets no new VM, and is well again by itself. */
 import test from 'ava'
 import { siteSnapshot } from '../../../node/features/placement/site-snapshot.ts'
+import { WriteCheck } from '../../../node/observation/write-check.ts'
 import type { ProblemView, VmView } from '../../../node/rpc/views.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { WRITE_HANG_MS, WRITE_PROBE_MS } from '../../../protocols/limits.ts'
-import type { Outcome } from '../../../protocols/outcome.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { SimHost } from '../../../simulator/host.ts'
 import { PairMesh } from '../features/failover/support.ts'
 import { Mesh } from '../mesh.ts'
@@ -24,7 +25,7 @@ function hang({ node }: SimHost): () => void {
   host.probeWrite = (done) => void waiting.push(done)
   return () => {
     host.probeWrite = probe
-    for (const done of waiting) probe(done)
+    for (const done of waiting) probe(done, true)
   }
 }
 
@@ -97,4 +98,23 @@ test('a VM is disarmed for as long as its standby cannot write', (t) => {
   repair()
   mesh.run(90_000)
   t.is(copy()?.state, 'armed')
+})
+
+test('a sound host writes data twelve times an hour, and only a write of data ends a fault', (t) => {
+  const HOUR_MS = 3_600_000
+  let writes = 0
+  let written: Outcome<void> = ok(undefined)
+  const check = new WriteCheck({
+    probeWrite(done, writesData) {
+      if (writesData) writes++
+      done(writesData ? written : ok(undefined))
+    },
+  })
+  for (let atMs = 0; atMs < HOUR_MS; atMs += 250) check.tick(atMs, undefined)
+  t.is(writes, 12)
+  written = failed({ code: 'IO', path: 'probe', why: 'input/output error' })
+  for (let atMs = HOUR_MS; atMs < HOUR_MS + 60_000; atMs += 5_000) {
+    check.tick(atMs, undefined)
+    t.is(check.fault?.kind, 'failing')
+  }
 })
