@@ -23,7 +23,9 @@ export const flushSiteLog = ({ agreement, config }: Context): Routine<unknown> =
  */
 export const unrecordedDrills = ({ agreement, jobs }: Context): Proposal[] =>
   Object.values(agreement.site.state.vms).flatMap(({ deleting, name, origin }) => {
-    const job = origin && !deleting && name.includes('-drill-') ? jobs.get(origin.id) : undefined
+    // A VM that an operator has renamed is kept.
+    const hasDrillName = origin && name.endsWith(`-drill-${origin.id.slice(-8).toLowerCase()}`)
+    const job = hasDrillName && !deleting ? jobs.get(origin.id) : undefined
     const isLeft = (job?.kind === 'drill' || job?.kind === 'site-drill') && job.state !== 'running'
     return isLeft ? [{ kind: 'drill', origin: job.id, name, images: [] }] : []
   })
