@@ -1,9 +1,10 @@
 /** Finds, from the simulator's ground truth, the VMs that do not run as wanted or are not protected as their spec asks. */
 import { drillName } from '../../../node/features/backups/drill.ts'
+import { stableOf } from '../../../node/state/mesh-fleets.ts'
 import { parseSpan } from '../../../node/vm/protection.ts'
 import type { SimHost } from '../../host.ts'
 import type { Orders } from '../orders.ts'
-import type { Shops, Vm } from '../shops.ts'
+import { FLEET, type Shops, type Vm } from '../shops.ts'
 import { isDrill } from './changes.ts'
 
 export type Ailment = { readonly vm: Vm; readonly what: string }
@@ -68,10 +69,12 @@ const isAwaited = (shops: Shops, destination: string): boolean =>
 
 /**
  * Reports a fleet's VM that runs a broken revision. The fleet must roll such a VM back, unless an operator has restored
- * the broken state.
+ * the broken state, or the fleet has never had a revision that works.
  */
 function whyBroken(orders: Orders, { host, id, isOfFleet, record }: Vm): string | undefined {
   if (!isOfFleet || record.wanted === 'stopped' || !host.disks.isBroken(id)) return undefined
+  const fleet = host.node?.context.agreement.mesh.state.fleets?.[FLEET]
+  if (fleet && stableOf(fleet) === undefined && host.disks.renewalOf(id) === undefined) return undefined
   return orders.about(id).some(({ command }) => command.endsWith('restore'))
     ? undefined
     : 'runs a broken system'
