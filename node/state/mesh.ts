@@ -91,8 +91,8 @@ export const moveFields = {
 }
 
 /**
- * A requested power state that follows a VM to its new home. `atMs` is the time of the request, by the replicated clock
- * of the site that received it.
+ * A requested power state that follows a VM to its new home. `atMs` is the time of the request, by most peers' clocks.
+ * Below level OWNED_FACTS it comes from the replicated clock of the site that received the request.
  */
 export const pendingPower = { wanted, kill: boolean, atMs: integer(0, 2 ** 52) }
 

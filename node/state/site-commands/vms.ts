@@ -5,6 +5,7 @@ import {
   FLEETS,
   FORCED_DELETIONS,
   MOVES_ACROSS_RECOVERIES,
+  OWNED_FACTS,
   PAIRS,
   POINTS,
   RENAMED_DEPENDENCIES,
@@ -102,7 +103,7 @@ export const VMS = {
      */
     carried: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, atMs: agreedMs }))),
     /**
-     * The time of the operator's request, by the receiving peer's clock. The replicated clock would lag in an idle
+     * The time of the operator's request, by most peers' clocks. The replicated clock would lag in an idle
      * group.
      */
     askedMs: since(PAIRS, optional(agreedMs)),
@@ -122,7 +123,8 @@ export const VMS = {
       if (carried !== undefined) {
         if (vm.settled === carried.m) return ok(vm.epoch)
         vm.settled = carried.m
-        if (carried.atMs < (vm.wantedMs ?? 0)) return ok(vm.epoch)
+        const lastMs = at.level >= OWNED_FACTS ? vm.askedMs : vm.wantedMs
+        if (carried.atMs < (lastMs ?? 0)) return ok(vm.epoch)
       }
       if (askedMs !== undefined) {
         if (isWish && askedMs <= (vm.askedMs ?? 0)) return ok(vm.epoch)
@@ -130,7 +132,8 @@ export const VMS = {
       }
       changeRecord(state, vm, { wanted: command.wanted }, at)
       vm.kill = command.kill
-      if (at.level >= MOVES_ACROSS_RECOVERIES) vm.wantedMs = carried?.atMs ?? at.nowMs
+      if (at.level >= OWNED_FACTS) vm.wantedMs = at.nowMs
+      else if (at.level >= MOVES_ACROSS_RECOVERIES) vm.wantedMs = carried?.atMs ?? at.nowMs
       return ok(vm.epoch)
     },
   }),

@@ -230,8 +230,10 @@ test('what was asked at the last home of a VM counts once, and only if nothing w
     return state.vms[vm(1)]?.wanted
   }
   t.is(wanted([carried, 30]), 'stopped')
-  t.is(wanted([want('running'), 10], [carried, 30]), 'stopped')
-  t.is(wanted([want('running'), 25], [carried, 30]), 'running')
+  // The second number is the group's clock, which has no say.
+  const start = (askedMs: number) => ({ ...want('running'), askedMs })
+  t.is(wanted([start(10), 25], [carried, 30]), 'stopped')
+  t.is(wanted([start(25), 10], [carried, 30]), 'running')
   t.is(wanted([carried, 30], [want('running'), 40], [carried, 50]), 'running')
 })
 

@@ -9,9 +9,10 @@
  *
  * Each command is proposed again until its target log contains it.
  */
+import { isPostdated } from '../../../../protocols/dates.ts'
 import { compareEpochs, compareHomes } from '../../../../protocols/epoch.ts'
 import { mayAdopt } from './invited.ts'
-import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
+import { MOVES_ACROSS_RECOVERIES, OWNED_FACTS } from '../../../../protocols/features.ts'
 import { recordOf } from '../../../../protocols/vm-record.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
 import { homeOf, isRemoved, type MeshMove, takenEpoch } from '../../../state/mesh.ts'
@@ -36,7 +37,7 @@ import type { Context } from '../../../toolkit/context.ts'
 export const FORWARDED_COMMANDS = proposing(
   'forwarded-commands',
   proposeSite,
-  ({ agreement, border, config }) =>
+  ({ agreement, border, config, observation }) =>
     Object.values(agreement.mesh.state.moves).flatMap(({ m, vm, wish }): SiteCommand[] => {
       const record = agreement.site.state.vms[vm]
       // A site with signers ignores forwarded commands (`wish`), because any peer can write them and they are not
@@ -44,8 +45,9 @@ export const FORWARDED_COMMANDS = proposing(
       if (wish === undefined || record === undefined || border.isClosed) return []
       if (homeOf(agreement.mesh.state, vm).site !== config.identity.site) return []
       if (record.settled === m || record.move !== undefined || record.deleting) return []
-      const { wanted, kill, atMs } = wish
-      return [{ kind: 'vm-want', vm, wanted, kill, carried: { m, atMs } }]
+      // A command that is dated in the future has an unknown age, so it overrides no command of this site.
+      const atMs = isPostdated(wish.atMs, observation.time().earliestMs) ? 0 : wish.atMs
+      return [{ kind: 'vm-want', vm, wanted: wish.wanted, kill: wish.kill, carried: { m, atMs } }]
     }),
 )
 
@@ -147,14 +149,15 @@ export class Homes {
    * taken the VM. The command must reach the mesh's log before this site's log forgets the VM.
    * @returns Whether the command has yet to be committed.
    */
-  #forwardCommand({ id, name, kill, move, wanted, wantedMs: atMs = 0 }: SiteVm): boolean {
+  #forwardCommand({ askedMs = 0, id, name, kill, move, wanted, wantedMs = 0 }: SiteVm): boolean {
     const { agreement, events } = this.#deps
     // A start or stop command with the same time as the move's start is forwarded to the mesh's log. Their order is
     // unknown, and forwarding a command needlessly changes nothing.
-    if (move?.markedMs === undefined || atMs < move.markedMs) return false
+    if (move?.markedMs === undefined || wantedMs < move.markedMs) return false
     const { m } = move
     const isForwarded = agreement.mesh.state.moves[id]?.wish?.m === m || this.#undeliverable.has(m)
     if (isForwarded || agreement.mesh.level < MOVES_ACROSS_RECOVERIES) return false
+    const atMs = agreement.mesh.level >= OWNED_FACTS ? askedMs : wantedMs
     this.#proposals.run(`wish ${m}`, (done) =>
       agreement.proposeMesh({ kind: 'move-wish', m, vm: id, wanted, kill, atMs }, (outcome) => {
         done()

@@ -36,3 +36,17 @@ test('what was asked at the new home since stands', (t) => {
   mesh.run(20_000)
   t.deepEqual(mesh.whereRuns(id), ['aa-2'])
 })
+
+for (const [year, wrong] of [
+  [1970, 'bb-1'],
+  [2041, 'aa-2'],
+] as const)
+  test(`a later stop at the old home wins, although the clock of ${wrong} shows ${year}`, (t) => {
+    const { mesh, id } = takenUnheard()
+    mesh.host(wrong).setDate(Date.UTC(year, 0))
+    for (let times = 0; times < 3; times++) mesh.value('aa-2', 'vm.start', { name: 'web' })
+    mesh.run(3_000)
+    mesh.value('bb-1', 'vm.stop', { name: 'web', kill: true })
+    mesh.cluster.network.heal()
+    t.notThrows(() => mesh.until('it is off', () => mesh.whereRuns(id).length === 0, 90_000))
+  })
