@@ -75,7 +75,7 @@ type Dependencies = {
    * Returns the component that tracks liveness and host samples. It is a getter because that component is created after
    * the guests, whose state it publishes.
    */
-  observation(): Pick<Observation, 'liveness' | 'publishSoon' | 'sample'>
+  observation(): Pick<Observation, 'liveness' | 'publishSoon' | 'sample' | 'time'>
   handOver(): Pick<HandOver, 'ready' | 'steer'>
   /** Called when a guest or its reported state has changed. */
   readonly changed: () => void
@@ -126,6 +126,7 @@ export class Guests {
     this.moves = new Moves({
       ...ports,
       border: deps.border,
+      meshTimeMs: () => deps.observation().time().nowMs,
       bugs: deps.bugs,
       self,
       site,

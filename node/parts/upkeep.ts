@@ -98,11 +98,9 @@ export class Upkeep {
     const { groups, guests, network, observation } = this.#parts
     const { drivers, host, transport } = this.#ports
     if (network.removal.failure() === undefined) {
-      publishPeer(groups.agreement, transport, {
-        metered: this.#config.metered,
-        budget: this.#parts.budgets.own(),
-        signers: this.#config.signers,
-      })
+      const { metered, signers } = this.#config
+      const own = { metered, budget: this.#parts.budgets.own(), signers }
+      publishPeer(groups.agreement, transport, own, () => observation.time())
       publishCapacity(groups.agreement, this.#config, drivers)
     }
     guests.extractUserData()
@@ -133,13 +131,8 @@ export class Upkeep {
    */
   #updateJoinListener(): void {
     const { bugs, groups, observation } = this.#parts
-    updateJoinListener({
-      agreement: groups.agreement,
-      bugs,
-      config: this.#config,
-      observation,
-      ports: this.#ports,
-    })
+    const { agreement } = groups
+    updateJoinListener({ agreement, bugs, config: this.#config, observation, ports: this.#ports })
   }
 
   #updateLimits(): void {

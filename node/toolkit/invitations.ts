@@ -20,7 +20,7 @@ import { proposeMesh, proposeSite } from './logs.ts'
 type Checks = readonly string[] | undefined
 type Inviter = {
   readonly agreement: Pick<Context['agreement'], 'proposeSite'>
-  readonly ports: Pick<Context['ports'], 'clock'>
+  readonly observation: Pick<Context['observation'], 'time'>
 }
 
 /**
@@ -28,15 +28,15 @@ type Inviter = {
  * a peer that joins the site.
  */
 export function* invite(inviter: Inviter, id: string, checks?: Checks): Routine {
-  const nowMs = Math.floor(inviter.ports.clock.wallMs())
+  const { earliestMs, nowMs } = inviter.observation.time()
   const terms = { untilMs: nowMs + INVITATION_MS, ...(checks && { checks: digestOf(checks) }) }
-  yield* proposeSite(inviter, { kind: 'invite', id, nowMs, ...terms })
+  yield* proposeSite(inviter, { kind: 'invite', id, nowMs: earliestMs, ...terms })
 }
 
 /** Returns the VM's unexpired invitation to move to this site, even if it has been used. */
-export function invitationOf({ agreement, ports }: Context, vm: VmId) {
+export function invitationOf({ agreement, observation }: Context, vm: VmId) {
   const found = agreement.site.state.invitations?.[vm]
-  return found !== undefined && ports.clock.wallMs() <= found.untilMs ? found : undefined
+  return found !== undefined && observation.time().nowMs <= found.untilMs ? found : undefined
 }
 
 export function isInvited(context: Context, vm: VmId, checks?: Checks): boolean {
@@ -103,8 +103,8 @@ export function* permitMove(
  * This is the reverse of an invitation, which lets a VM arrive.
  */
 export function* giveUpSite(context: Context, site: string): Routine {
-  const { agreement, config, ports } = context
+  const { agreement, config, observation } = context
   if (!namesSigners(agreement.mesh.state, site)) return
-  const untilMs = Math.floor(ports.clock.wallMs()) + INVITATION_MS
+  const untilMs = observation.time().nowMs + INVITATION_MS
   yield* proposeMesh(context, { kind: 'site-give-up', site, to: config.identity.site, untilMs })
 }

@@ -11,9 +11,7 @@ import { hasRole, isLimited, isTrusted } from '../state/site-rights.ts'
 import type { Context as OfPeer } from './context.ts'
 import { memory } from './feature.ts'
 
-type Context = Pick<OfPeer, 'agreement' | 'config' | 'memories'> & {
-  readonly ports: Pick<OfPeer['ports'], 'clock'>
-}
+type Context = Pick<OfPeer, 'agreement' | 'config' | 'memories' | 'observation'>
 
 /**
  * The messages that count as offers: requests that ask their receiver to fetch the images that they name, and answers
@@ -73,7 +71,7 @@ export function isRelated(context: Context, peer: PeerId, vm: VmId): boolean {
     home === site ||
     own.state.vms[vm]?.move?.to === site ||
     (move?.state === 'intended' && move.to === site && own.state.vms[vm] === undefined) ||
-    (givenUp?.to === site && context.ports.clock.wallMs() <= givenUp.untilMs)
+    (givenUp?.to === site && context.observation.time().nowMs <= givenUp.untilMs)
   )
 }
 

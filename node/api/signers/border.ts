@@ -21,7 +21,7 @@ import { mayAsk, operationOf } from '../../rpc/roles.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { namesSigners, signersOf } from '../../state/signers.ts'
 import { refusesLimited } from '../scopes/mesh-commands.ts'
-import { demandOfCommand, isMeshCommand, removersOf } from './mesh-commands.ts'
+import { demandOfCommand, isMeshCommand, refusesMisdated, removersOf } from './mesh-commands.ts'
 import type { Covers, Typed } from './requests.ts'
 import type { Context } from '../../features/context.ts'
 
@@ -96,9 +96,10 @@ export class Border {
   refusesCommand(asker: PeerId, command: MeshCommand): Failure | undefined {
     const context = this.#context()
     const { state } = context.agreement.mesh
-    const refused = refusesLimited(state, asker, command, context.ports.clock.wallMs())
+    const { nowMs } = context.observation.time()
+    const refused = refusesLimited(state, asker, command, nowMs) ?? refusesMisdated(context, command, nowMs)
     if (refused !== undefined) return refused
-    const { site, demand } = demandOfCommand(context, command)
+    const { site, demand } = demandOfCommand(context, command, nowMs)
     if (site === undefined || site === state.peers[asker]?.site) return undefined
     const asked = { site, asker, question: command.kind }
     return namesSigners(state, site) && this.#keysFor(asked).length > 0 ? this.#use(asked, demand) : undefined
@@ -148,11 +149,11 @@ export class Border {
   }
 
   #keysFor({ question, site }: Asked): readonly string[] {
-    const { agreement, config, ports } = this.#context()
+    const { agreement, config, observation } = this.#context()
     const { state } = agreement.mesh
     if (!isMeshCommand(question)) return config.signers ?? []
     const isEnding = question === 'peer-remove' || question === 'site-limit'
-    return isEnding ? removersOf(state, site, ports.clock.wallMs()) : signersOf(state, site)
+    return isEnding ? removersOf(state, site, observation.time().nowMs) : signersOf(state, site)
   }
 
   #challenge({ asker, question, site }: Asked, expiresMs: number): Challenge {

@@ -3,7 +3,10 @@
  * peer of another site proposes them. The proposing peer checks that, and so does the first voter that gets the
  * proposal.
  */
+import { isPostdated } from '../../../protocols/dates.ts'
 import { compareHomes } from '../../../protocols/epoch.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { OWNED_FACTS } from '../../../protocols/features.ts'
 import { MESH, type MeshCommand } from '../../state/mesh-machine.ts'
 import { homeOf, type MeshState, peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { isUnheard } from '../../state/recovery.ts'
@@ -106,6 +109,23 @@ export function removersOf(mesh: MeshState, site: string, wallMs: number): strin
   return [...own, ...(first === undefined ? [] : signersOf(mesh, first.id).filter(isAgreed))]
 }
 
+/**
+ * Returns a failure if a host drops a signer under a date that is over a day off. A wrong clock, or a thief, could
+ * otherwise shorten the time for which the host's former signers can remove it.
+ */
+export function refusesMisdated(
+  { agreement: { mesh } }: Context,
+  command: MeshCommand,
+  nowMs: number,
+): Failure | undefined {
+  if (command.kind !== 'peer-update' || mesh.level < OWNED_FACTS) return undefined
+  const { nowMs: datedMs = 0, peer, signers = [] } = command
+  const dropsSigner = mesh.state.peers[peer]?.signers?.some((key) => !signers.includes(key))
+  if (!dropsSigner || !(isPostdated(datedMs, nowMs) || isPostdated(nowMs, datedMs))) return undefined
+  const why = 'a host cannot drop a signer while the clocks differ by over a day'
+  return { code: 'USAGE', why, next: 'timedatectl on each host' }
+}
+
 export const isMeshCommand = (name: string): boolean => Object.hasOwn(MESH.rows, name)
 
 const rowOf = (command: MeshCommand) => (GUARDED[command.kind] ?? {}) as Partial<Row<MeshCommand>>
@@ -117,10 +137,11 @@ export const guardedSite = (mesh: MeshState, command: MeshCommand, wallMs: numbe
 export function demandOfCommand(
   context: Context,
   command: MeshCommand,
+  nowMs: number,
 ): { site: string | undefined; demand: Covers | 'inside' } {
   const { covers } = rowOf(command)
   return {
-    site: guardedSite(context.agreement.mesh.state, command, context.ports.clock.wallMs()),
+    site: guardedSite(context.agreement.mesh.state, command, nowMs),
     demand: covers === undefined ? 'inside' : (typed) => covers(context, command, typed),
   }
 }

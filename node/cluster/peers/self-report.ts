@@ -3,10 +3,11 @@
  * its site's state. Each is proposed again until the replicated value matches.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { QUIET, FLEETS, RUNTIMES } from '../../../protocols/features.ts'
+import { QUIET, FLEETS, OWNED_FACTS, RUNTIMES } from '../../../protocols/features.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Drivers } from '../../drivers/drivers.ts'
+import type { MeshTime } from '../../base/clock-difference.ts'
 import type { NodeConfig } from '../../base/config/node-config.ts'
 import { PROBING } from '../../drivers/guests.ts'
 import type { BudgetReport } from '../../state/budgets.ts'
@@ -23,6 +24,7 @@ export function publishPeer(
     readonly budget: BudgetReport | undefined
     readonly signers?: NodeConfig['signers']
   },
+  time: () => MeshTime,
 ): void {
   const record = agreement.mesh.state.peers[transport.self]
   if (record === undefined) return
@@ -46,6 +48,7 @@ export function publishPeer(
       ...(metered && { metered }),
       ...(budget && { budget }),
       ...(signers && { signers }),
+      ...(record.signers && agreement.mesh.level >= OWNED_FACTS && { nowMs: time().nowMs }),
     },
     () => {},
   )

@@ -1,6 +1,7 @@
 /** Commands that change or remove admitted peers and sites. */
 import {
   MOVES_ACROSS_RECOVERIES,
+  OWNED_FACTS,
   QUIET,
   REMOVED_TOKENS,
   REMOVERS,
@@ -27,15 +28,24 @@ import { cancelMovesFrom, refusesSiteRemoval } from '../site-removal.ts'
 const COMING_NAMED = 32
 
 export const PEERS = {
-  'peer-update': meshRow({ peer: peerId, addresses, metered, budget, signers })({
+  'peer-update': meshRow({
+    peer: peerId,
+    addresses,
+    metered,
+    budget,
+    signers,
+    /** The time from which dropped signers expire, by most peers' clocks. The replicated clock lags in an idle group. */
+    nowMs: since(OWNED_FACTS, optional(wallMs)),
+  })({
     by: itself('peer'),
     uncommitted: 'applied',
-    apply(state, command, { level, nowMs }) {
+    apply(state, command, at) {
       const peer = state.peers[command.peer]
       if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
       const { metered: _, budget: __, signers: named = [], ...kept } = peer
       const dropped = named.filter((key) => !command.signers?.includes(key))
-      if (dropped.length > 0 && level >= SITE_RIGHTS) {
+      if (dropped.length > 0 && at.level >= SITE_RIGHTS) {
+        const { nowMs = at.nowMs } = command
         const { keys = [], untilMs = 0 } = peer.formerSigners ?? {}
         const all = new Set([...(nowMs <= untilMs ? keys : []), ...dropped])
         kept.formerSigners = {

@@ -344,3 +344,31 @@ long("a stolen host that names the thief's key can be removed", async (t) => {
   const mesh = sitesOf(3, 1).close('aa').close('bb', OTHER)
   t.is(await mesh.both('aa-2', 'peer.remove', { name: 'bb-1', force: true }), SIGNED)
 })
+
+long(
+  'a signer that a host drops in 1970 can remove it for 30 days, also in an old and idle mesh',
+  async (t) => {
+    const mesh = sitesOf(2, 1).close('bb')
+    const host = mesh.host('bb-1')
+    const setDay = (day: number): void => {
+      for (const each of mesh.cluster.hostsOf('aa')) each.setDate(Date.UTC(2028, 0, day))
+      // The sites learn each other's clocks from their digests.
+      mesh.running(`day-${day}`, 'aa-1')
+      mesh.run(30_000)
+    }
+    setDay(1)
+    for (const nowMs of [0, Date.UTC(2041, 0)]) {
+      const misdated: MeshCommand = { kind: 'peer-update', peer: host.terms.id, addresses: [], nowMs }
+      t.regex(mesh.forge(misdated, 'bb-1'), /the clocks differ/)
+    }
+    host.setDate(0)
+    host.signers.splice(0, 1, OTHER)
+    mesh.run(5_000)
+    const remove = (): Promise<string> =>
+      mesh.type('aa-1', 'peer.remove', { name: 'bb-1', force: true }, 'key')
+    setDay(32)
+    t.not(await remove(), 'ok')
+    setDay(29)
+    t.is(await remove(), 'ok')
+  },
+)

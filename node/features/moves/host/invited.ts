@@ -19,7 +19,7 @@ export function hearsSource(deps: Dependencies, from: PeerId, { m, vm }: Move): 
   if (!border.isClosed && hasRole(state, theirs, 'operator', site)) return true
   if (theirs === site) return !border.disowns(from)
   if (move?.m === m && move.state === 'taken') return move.source === from && mayAdopt(deps, move)
-  return homeOf(state, vm).site === theirs && isAwaited(deps, { m, vm }, deps.clock.wallMs())
+  return homeOf(state, vm).site === theirs && isAwaited(deps, { m, vm }, deps.meshTimeMs())
 }
 
 /**

@@ -27,6 +27,8 @@ export type Dependencies = {
   readonly runner: Runner
   readonly transport: Transport
   readonly wallTime: (ms: number) => WallTime
+  /** Returns the present time by most peers' clocks. */
+  readonly meshTimeMs: () => number
   readonly agreement: Agreement
   readonly rpc: Rpc
   /** Tells whether this host has signers configured, and which peers its site has not accepted. */
