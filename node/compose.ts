@@ -130,6 +130,7 @@ export class Node {
     })
     const loadHistory = new LoadHistory(ports, {
       peerName: identity.peerName,
+      meshTimeMs: (): number => observation.time().nowMs,
       hosted: () => hostedAt(agreement.site.state, identity.peer),
       size: (vm) => {
         const agreed = agreement.site.state.vms[vm]

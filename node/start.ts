@@ -68,7 +68,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
     { ...ports, crash: crashBefore(config.dataDir, ports.boot, Date.now()) },
     () => gone.resolve(`it has left mesh ${identity.mesh}`),
   )
-  const { agreement, binding, bugs } = node.context
+  const { agreement, binding, bugs, observation } = node.context
   if (binding.mismatch !== undefined)
     log.error({ folder: config.dataDir }, describeFailure({ code: 'DATA_MISMATCH', why: binding.mismatch }))
   const started = new Promise<void>((resolve) => node.start(resolve)).then(() => {
@@ -94,13 +94,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
         httpProblem = text
       },
       access: (token) =>
-        accessWith(
-          token,
-          config.http.tokens,
-          agreement.mesh.state,
-          ports.secrets,
-          node.context.observation.time().nowMs,
-        ),
+        accessWith(token, config.http.tokens, agreement.mesh.state, ports.secrets, observation.time().nowMs),
       unready: node.unready,
       metrics: (done, ofMesh) =>
         node.context.ports.load(

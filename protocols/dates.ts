@@ -33,7 +33,7 @@ export const compareDates = (aMs: number, bMs: number, nowMs: number): number =>
  */
 export function misdated<T extends { readonly atMs: number }>(items: readonly T[], nowMs: number): Set<T> {
   const found = new Set<T>()
-  let reachedMs = items.some(({ atMs }) => atMs >= CLOCK_SET_MS) ? CLOCK_SET_MS : 0
+  let reachedMs = nowMs >= CLOCK_SET_MS || items.some(({ atMs }) => atMs >= CLOCK_SET_MS) ? CLOCK_SET_MS : 0
   for (const item of items) {
     if (item.atMs > nowMs + CLOCK_SLACK_MS || item.atMs < reachedMs - CLOCK_SLACK_MS) found.add(item)
     else reachedMs = Math.max(reachedMs, item.atMs)

@@ -2,6 +2,7 @@
  * `backup restore --all`: brings back each VM of a repository that the mesh lacks. A VM that exists is left alone, so
  * the command can be repeated.
  */
+import { isPostdated } from '../../protocols/dates.ts'
 import { listed } from '../base/text.ts'
 import { stopOrder } from '../reconcile/stop-order.ts'
 import type { BackupView } from '../rpc/operations/backups.ts'
@@ -20,7 +21,10 @@ export async function restoreAll(
 ): Promise<number> {
   const { backups, unreadable } = await session.get('backup.list', { path })
   const site = session.text('site')
-  const last = lastOfEach(backups.filter(({ at }) => Date.parse(at) <= (terms.atMs ?? Infinity)))
+  // A backup that is dated in the future may be old enough. Its VM is not left out, so the restore explains the doubt.
+  const mayFit = (atMs: number): boolean =>
+    atMs <= (terms.atMs ?? Infinity) || isPostdated(atMs, session.io.nowMs())
+  const last = lastOfEach(backups.filter(({ at }) => mayFit(Date.parse(at))))
   const wanted = last.filter((each) => each.site === (site ?? each.site))
   const siteless = last.filter((each) => !each.site && !wanted.includes(each))
   session.warn(

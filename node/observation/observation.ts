@@ -356,10 +356,7 @@ export class Observation {
    * known.
    */
   clockAheadMs(): number | undefined {
-    return clockAheadMs(
-      this.#ports.clock.wallMs(),
-      this.#clocksOf(() => true),
-    )
+    return clockAheadMs(this.#ports.clock.wallMs(), this.#clocksOf())
   }
 
   /**
@@ -372,7 +369,7 @@ export class Observation {
     return meshTime(this.#ports.clock.wallMs(), clocks)
   }
 
-  #clocksOf(isWanted: (peer: PeerId) => boolean): PeerClock[] {
+  #clocksOf(isWanted: (peer: PeerId) => boolean = () => true): PeerClock[] {
     const { clock } = this.#ports
     const { samples, digests } = this.#reports
     const some = <T>(reports: Map<string, T>): Iterable<T> => reports.values().take(CLOCKS_MAX)

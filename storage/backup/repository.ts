@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
-import { isPostdated } from '../../protocols/dates.ts'
+import { CLOCK_SET_MS, isPostdated } from '../../protocols/dates.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { imageId, name as siteName } from '../../protocols/ids.ts'
 import { point } from '../../protocols/points.ts'
@@ -181,7 +181,9 @@ export async function readBackups(repository: Repository, vm?: string): Promise<
       }),
   )
   const backups = inOrder(read.filter((each) => each !== undefined))
-  const writtenMs = new Map(listed.map(({ changedMs, name }) => [name, changedMs]))
+  // A repository whose clock was not set would put every date in doubt, and no backup would ever be pruned.
+  const dated = listed.filter(({ changedMs }) => changedMs >= CLOCK_SET_MS)
+  const writtenMs = new Map(dated.map(({ changedMs, name }) => [name, changedMs]))
   const postdated = backups
     .filter((each) => isPostdated(each.point.atMs, writtenMs.get(nameOf(each)) ?? Infinity))
     .map((each) => each.point.id)

@@ -154,10 +154,8 @@ export class EventHistory {
   *find(query: EventQuery): Routine<PeerEvent[]> {
     const { limit, nowMs, sinceMs, wanted } = query
     const recent = yield* this.load()
-    const found = inOrder(
-      recent.all().filter((event) => event.entry.atMs >= sinceMs && wanted(event)),
-      nowMs,
-    )
+    const matching = recent.all().filter((event) => event.entry.atMs >= sinceMs && wanted(event))
+    const found = inOrder(matching, nowMs)
     const whole = found.filter(({ entry }) => entry.atMs >= recent.wholeSinceMs)
     if (whole.length >= limit || sinceMs >= recent.wholeSinceMs) return found.slice(-limit)
     const older = yield* this.#findOlder(query, recent.wholeSinceMs)
@@ -165,10 +163,8 @@ export class EventHistory {
     return inOrder([...once.values()], nowMs).slice(-limit)
   }
 
-  *#findOlder(
-    { key, limit, nowMs, sinceMs, wanted }: EventQuery,
-    untilMs: number,
-  ): Routine<readonly PeerEvent[]> {
+  *#findOlder(query: EventQuery, untilMs: number): Routine<readonly PeerEvent[]> {
+    const { key, limit, nowMs, sinceMs, wanted } = query
     if (untilMs !== this.#olderUntilMs) this.#older.clear()
     this.#olderUntilMs = untilMs
     const name = `${sinceMs} ${limit} ${key}`

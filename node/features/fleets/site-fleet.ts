@@ -167,7 +167,7 @@ function factsOf(
     site: config.identity.site,
     siteName: config.identity.siteName,
     time: () => localTime(own, target?.timeZone),
-    newId: () => newUlid(ports.clock.wallMs(), ports.dice),
+    newId: () => newUlid(own.context.observation.time().nowMs, ports.dice),
     isConfirmed: isConfirmed(own),
     isPaused: isPaused(listed, head),
     keepsTrials: own.context.agreement.site.level >= TRANSITIONS,

@@ -54,7 +54,7 @@ function* carryOut(context: Context, { dryRun, name, order }: Params<'fleet.orde
   const { agreement, config, ports } = context
   for (let entries = 0; ; entries++) {
     const fleet = fleetAt(agreement.site.state, name)
-    const newId = `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
+    const newId = `${config.identity.site}-${newUlid(context.observation.time().nowMs, ports.dice)}`
     const next: Order = ORDERS[order]
     const entry = must(next(agreement.site.state, fleet, newId, entries === 0))
     if (entry === undefined || dryRun) return

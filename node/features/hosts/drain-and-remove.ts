@@ -301,7 +301,7 @@ function* endAdmission(
     proposeMesh(context, {
       kind: 'peer-remove',
       peer: peer.id,
-      nowMs: ports.clock.wallMs(),
+      nowMs: context.observation.time().nowMs,
       orphans,
       ...(stolenMs !== undefined && { stolenMs }),
       ...(agreement.mesh.level >= REMOVERS && { by: self }),

@@ -26,7 +26,11 @@ export const REPLICAS = {
     const { vm } = must(find('replica', params.name, named, ''))
     const chosen = unwanted(replicasOf(context, vm), params, context.observation.time().latestMs)
     if (chosen.length === 0)
-      refuse({ code: 'NO_POINT', vm: params.name, which: 'before that time here, but for the newest' })
+      refuse({
+        code: 'NO_POINT',
+        vm: params.name,
+        which: 'before that time here, except the newest and any that a wrong clock has dated',
+      })
     const view = viewOf(context, chosen)
     if (params.dryRun) return view
     yield* waitFor((done) => context.points.holdings.remove(vm, chosen, done))

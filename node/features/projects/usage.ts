@@ -22,8 +22,8 @@ type Group = {
 
 export const USAGE = {
   *usage(context, { params }) {
-    const { agreement, ports } = context
-    const nowMs = Math.floor(ports.clock.wallMs())
+    const { agreement, observation } = context
+    const { nowMs } = observation.time()
     const span = keptSpan({ sinceMs: params.sinceMs, untilMs: params.untilMs ?? nowMs }, nowMs)
     if (params.untilMs !== undefined && span.untilMs <= span.sinceMs)
       refuse({

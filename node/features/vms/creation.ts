@@ -204,8 +204,8 @@ function* create(context: Context, order: Order): Routine<Created> {
   }
 }
 
-function newVm({ config, ports }: Context, order: Order, spec: VmSpec): NewVm {
-  const id = order.id ?? `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
+function newVm({ config, observation, ports }: Context, order: Order, spec: VmSpec): NewVm {
+  const id = order.id ?? `${config.identity.site}-${newUlid(observation.time().nowMs, ports.dice)}`
   return {
     id: order.twinOf === undefined ? id : twinId(id, order.twinOf),
     name: spec.name,

@@ -42,6 +42,8 @@ type Dependencies = {
   size(vm: string): { readonly cpus: number; readonly memoryMiB: number } | undefined
   /** Returns the VMs that the site's log assigns to this host. */
   hosted?(): readonly HostedVm[]
+  /** Returns the present time by most peers' clocks, under which the VMs' usage is booked. */
+  meshTimeMs(): number
 }
 
 export type DiskHistory = {
@@ -157,7 +159,7 @@ export class LoadHistory {
     const atMs = clock.wallMs() - READ_MS / 2
     const hosted = this.#deps.hosted?.() ?? []
     this.usage?.add(
-      atMs,
+      this.#deps.meshTimeMs() - READ_MS / 2,
       hosted.map((vm) => usedIn(now.atMs - before.atMs, vm, now.vms.get(vm.id), values.get(vm.id))),
     )
     // After a restart or a jump of the clock, blocks of the load history for this time may already be on disk, so they

@@ -5,6 +5,7 @@
  * Each period has a slot in the history's store, which a later period reuses. A host without VMs writes nothing.
  */
 import { codec } from '../../../protocols/codec.ts'
+import { CLOCK_SET_MS } from '../../../protocols/dates.ts'
 import { NAME_LENGTH_MAX, USAGE_VMS_MAX } from '../../../protocols/limits.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import { integer, list, number, type Of, record, text } from '../../../protocols/shape.ts'
@@ -174,8 +175,9 @@ export class UsageLedger {
   }
 }
 
+/** Returns the key of a period's slot. A clock that was not set has its own slots, so that it overwrites no real period. */
 const keyOf = ({ length, startMs }: Period): string =>
-  `usage-${length.name}/${(startMs / length.ms) % length.slots}`
+  `${startMs < CLOCK_SET_MS ? 'undated' : 'usage'}-${length.name}/${(startMs / length.ms) % length.slots}`
 
 function periodsOf({ sinceMs, untilMs }: Span): Period[] {
   const periods: Period[] = []

@@ -192,3 +192,23 @@ test('an index object is downloaded once, also by the next process', async (t) =
   t.is(read.length, 2)
   t.is(new Set(read).size, 2)
 })
+
+for (const [written, doubted] of [
+  [2027, [2041]],
+  [1970, []],
+  [2041, []],
+] as const)
+  test(`a repository whose clock shows ${written} puts ${doubted.length} of three dates in doubt`, async (t) => {
+    const { host, repository } = await made(t, true)
+    repository.objects.nowMs = Date.UTC(written, 1)
+    const years = new Map<string, number>()
+    for (const year of [1970, 2027, 2041]) {
+      const { point } = await saved(repository, host, await pointOf(host, ['a'], Date.UTC(year, 1)))
+      years.set(point.id, year)
+    }
+    const { postdated = [] } = await readBackups(repository)
+    t.deepEqual(
+      postdated.map((id) => years.get(id)),
+      [...doubted],
+    )
+  })

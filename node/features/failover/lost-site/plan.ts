@@ -89,6 +89,10 @@ function whyNotLost(
 
 function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Routine<Replica> {
   if (!vm.hasReplica) refuse({ code: 'NO_POINT', vm: vm.name, which: 'in a replica at another site' })
+  if (vm.isAmbiguous) {
+    const why = `several VMs were named ${vm.name}, and a wrong clock hides which was the last; to take this one: godwit vm restore ${vm.id} --as ${vm.name}`
+    refuse({ code: 'USAGE', why })
+  }
   const catalog = yield* findPoints(context, vm.id, false)
   // Recovery points on the lost site's own hosts are ignored. Those hosts answer during a drill, but would be gone in a
   // real loss.

@@ -2,6 +2,7 @@
  * Collects what the peers of other sites have of a site that may be lost: the time of their last contact, replicas of
  * its VMs, and copies of its log.
  */
+import { misdated } from '../../../../protocols/dates.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import { SITE_VMS_MAX, WATCH_MS } from '../../../../protocols/limits.ts'
 import { attempt, firstOf, parallel, type Routine } from '../../../base/routine.ts'
@@ -20,6 +21,8 @@ export type KnownVm = {
   readonly hasReplica: boolean
   /** Whether the site had deleted the VM, although replicas of it remain. */
   readonly isGone: boolean
+  /** Whether a wrong clock leaves open if this VM or another VM of the same name is the one that still existed. */
+  readonly isAmbiguous?: boolean
 }
 export type Remains = {
   /** The name of a peer of the site that has just answered a probe, or an empty string if no peer has. */
@@ -129,10 +132,14 @@ function vmsOf(
   )
   // If several VMs share a name, only the VM with the newest replica can still exist.
   const names = new Set([...listed.values()].map(({ name }) => name))
+  const doubted = misdated(replicas.toReversed(), context.observation.time().latestMs)
+  const byName = Map.groupBy(replicas, ({ name }) => name)
   for (const { id, name } of replicas) {
     if (vms.has(id)) continue
-    vms.set(id, { id, name, start: true, hasReplica: true, isGone: isListed || names.has(name) })
-    names.add(name)
+    const named = byName.get(name) ?? []
+    const isAmbiguous = named.some((each) => each.id !== id) && named.some((each) => doubted.has(each))
+    vms.set(id, { id, name, start: true, hasReplica: true, isGone: isListed || names.has(name), isAmbiguous })
+    if (!isAmbiguous) names.add(name)
   }
   return { isListed, vms: [...vms.values()].filter(({ id }) => homeOf(state, id).site === site) }
 }

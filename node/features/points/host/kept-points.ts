@@ -12,7 +12,7 @@
  */
 import { hash } from 'node:crypto'
 import type { Clock } from '../../../../protocols/clock.ts'
-import { compareEpochs } from '../../../../protocols/epoch.ts'
+import { compareEpochs, type Epoch } from '../../../../protocols/epoch.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { newUlid, type VmId } from '../../../../protocols/ids.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
@@ -141,13 +141,8 @@ export class KeptPoints {
     const { drivers, vms } = this.#ports
     if (isReplaced(copy) || this.#holdingOf(copy) === undefined) return true
     const isBack = vms.grantOf(copy.vm) !== undefined && lookUpDisks(drivers.disks, copy.vm) === 'present'
-    // Kept copies (disks that a VM has left on this host) from older releases have no epoch, so the sort leaves them in
-    // the order of their dates.
-    const newest = all
-      .filter(({ vm }) => vm === copy.vm)
-      .sort((a, b) => (a.point && b.point ? compareEpochs(a.point.epoch, b.point.epoch) : 0))
-      .at(-1)
-    return copy.content.length > 0 && (isBack || newest !== copy)
+    const own = all.filter(({ vm }) => vm === copy.vm).sort((a, b) => compareEpochs(epochOf(a), epochOf(b)))
+    return copy.content.length > 0 && (isBack || own.at(-1) !== copy)
   }
 
   #holdingOf(copy: KeptCopy): Holding | undefined {
@@ -176,14 +171,19 @@ export class KeptPoints {
    * Builds the record for a kept copy (disks that stayed here after their VM left) of an older release, which stored no
    * spec with it. The VM's current spec is used, because the set of a VM's disks never changed in those releases.
    */
-  *#guessRecord({ name, vm }: KeptCopy): Routine<NonNullable<KeptCopy['point']>> {
-    // The epoch is parsed from the copy's name. An unknown epoch, or an epoch of a recovered group, counts as the
-    // oldest.
-    const [, home = 0, placement = 0] = (/^\.(\d+)\.(\d+)/.exec(name.slice(vm.length)) ?? []).map(Number)
-    const epoch = [0, home, 0, placement] as const
-    const { spec } = yield* askHere(this.#ports, 'vm.show', { name: vm })
-    return { cause: 'kept', epoch, name: spec.name, spec: writeSpec(spec) }
+  *#guessRecord(copy: KeptCopy): Routine<NonNullable<KeptCopy['point']>> {
+    const { spec } = yield* askHere(this.#ports, 'vm.show', { name: copy.vm })
+    return { cause: 'kept', epoch: epochOf(copy), name: spec.name, spec: writeSpec(spec) }
   }
+}
+
+/**
+ * Returns the epoch under which a VM last used these kept disks. An older release recorded it only in the copy's name.
+ * If that name has no epoch, or the epoch of a recovered group, the copy counts as the oldest.
+ */
+function epochOf({ name, point, vm }: KeptCopy): Epoch {
+  const [, home = 0, placement = 0] = (/^\.(\d+)\.(\d+)/.exec(name.slice(vm.length)) ?? []).map(Number)
+  return point?.epoch ?? [0, home, 0, placement]
 }
 
 const isReplaced = ({ point }: KeptCopy): boolean => point?.cause === 'replaced'

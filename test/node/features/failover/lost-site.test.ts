@@ -245,3 +245,32 @@ long('a recovery of the site and a failover of its VM at the same time bring the
   mesh.run(60_000)
   t.is(mesh.guests().length, 1)
 })
+
+long('a wrong date does not choose between namesakes that are known only from their replicas', (t) => {
+  const mesh = new Sites()
+  const replicated = (): string => {
+    const id = mesh.add('web')
+    mesh.until('a replica arrives', () => mesh.context('bb-1').points.holdings.of(id).length > 0)
+    return id
+  }
+  const setRight = mesh.host('aa-1').setDate(Date.UTC(2041, 0))
+  replicated()
+  mesh.value('aa-1', 'vm.delete', { name: 'web' })
+  setRight()
+  mesh.run(10_000)
+  const last = replicated()
+  mesh.lose()
+  for (const name of ['bb-1', 'cc-1']) mesh.host(name).kill()
+  for (const name of ['bb-1', 'cc-1']) mesh.host(name).start()
+  mesh.run(10_000)
+  mesh.untilLost()
+  // No peer has the site's digest after the restart, and none has a copy of its log.
+  for (const name of ['bb-1', 'cc-1']) Object.assign(mesh.context(name).copies, { all: () => [] })
+  const { vms } = mesh.plan()
+  t.deepEqual(
+    vms.map(({ state }) => state),
+    ['impossible', 'impossible'],
+  )
+  t.true(vms.some(({ why }) => why.endsWith(`godwit vm restore ${last} --as web`)))
+  mesh.done('bb-1', 'vm.copy', { name: last, as: 'web' })
+})

@@ -68,7 +68,7 @@ function host(store = memoryStore(), startMs = START) {
       },
       loadHistory: store,
     },
-    { peerName: 'quay', size: () => ({ cpus: 2, memoryMiB: 1_024 }) },
+    { peerName: 'quay', meshTimeMs: () => clock.wallMs(), size: () => ({ cpus: 2, memoryMiB: 1_024 }) },
   )
   const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
   return {

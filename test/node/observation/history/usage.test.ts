@@ -59,3 +59,10 @@ test('VMs beyond the bound still count for their project', (t) => {
   )
   t.like(read(0, DAY).at(-1), { name: '(others)', project: 'retail', amounts: [3] })
 })
+
+test('a boot in 1970 overwrites the usage of no real day', (t) => {
+  const { add, read } = scene()
+  const sameSlotMs = 29 * 732 * DAY
+  for (const atMs of [sameSlotMs, 0]) add(atMs, [usedIn(HOUR, TILL, GUEST)])
+  t.is(read(sameSlotMs, sameSlotMs + DAY)[0]?.amounts[0], 1)
+})
