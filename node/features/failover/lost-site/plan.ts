@@ -89,10 +89,6 @@ function whyNotLost(
 
 function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Routine<Replica> {
   if (!vm.hasReplica) refuse({ code: 'NO_POINT', vm: vm.name, which: 'in a replica at another site' })
-  if (vm.isAmbiguous) {
-    const why = `several VMs were named ${vm.name}, and a wrong clock hides which was the last; to take this one: godwit vm restore ${vm.id} --as ${vm.name}`
-    refuse({ code: 'USAGE', why })
-  }
   const catalog = yield* findPoints(context, vm.id, false)
   // Recovery points on the lost site's own hosts are ignored. Those hosts answer during a drill, but would be gone in a
   // real loss.
@@ -102,6 +98,10 @@ function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Ro
     .map((point) => ({ ...point, holders: point.holders.filter(isElsewhere) }))
     .filter(({ holders }) => holders.length > 0)
   const newest = must(choose({ ...catalog, points }, {}))
+  if (vm.isAmbiguous) {
+    const why = `several VMs were named ${vm.name}, and a wrong clock hides which was the last; to start a copy of this one: godwit vm restore ${vm.id} --point ${newest.id} --as ${vm.name}`
+    refuse({ code: 'USAGE', why })
+  }
   const point = yield* readPoint(context, newest)
   refuseIf(whyUnsupported(point))
   const view = viewing(context, catalog)(newest)

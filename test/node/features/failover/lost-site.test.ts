@@ -271,6 +271,7 @@ long('a wrong date does not choose between namesakes that are known only from th
     vms.map(({ state }) => state),
     ['impossible', 'impossible'],
   )
-  t.true(vms.some(({ why }) => why.endsWith(`godwit vm restore ${last} --as web`)))
-  mesh.done('bb-1', 'vm.copy', { name: last, as: 'web' })
+  const point = mesh.context('bb-1').points.holdings.of(last).at(-1)?.point.id
+  t.true(vms.some(({ why }) => why.endsWith(`godwit vm restore ${last} --point ${point} --as web`)))
+  mesh.done('bb-1', 'vm.copy', { name: last, point, as: 'web' })
 })
