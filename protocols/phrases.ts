@@ -65,6 +65,7 @@ const ROWS = {
   cancelled: row(() => 'it was cancelled'),
   'cancelled-because': row<{ readonly why: string }>(({ why }) => `it was cancelled: ${why}`),
   'by-force': row(() => 'by force'),
+  'not-begun': row(() => 'its source was restarted before it began'),
   'later-move': row(() => 'a later move was taken'),
   // Why a host does not take a VM
   'no-capacity': row(() => 'has committed no capacity'),

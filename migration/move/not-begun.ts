@@ -4,6 +4,7 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { Phase } from './source.ts'
+import { spelled } from '../../protocols/phrases.ts'
 
 /**
  * The phases before the log marks the VM as moving. If the source restarts in one of these phases, the move's job is
@@ -11,7 +12,10 @@ import type { Phase } from './source.ts'
  */
 export const UNMARKED: ReadonlySet<string> = new Set<Phase>(['reserving', 'intending', 'marking'])
 /** The reason given for a move that a restart interrupted before it began, and that cannot be started again. */
-export const NOT_BEGUN = 'its source was restarted before it began'
+const NOT_BEGUN = { say: 'not-begun' } as const
+
+/** The form of that reason in the mesh's log. All releases compare it, so it stays when the shown sentence is reworded. */
+export const STORED_NOT_BEGUN = spelled(NOT_BEGUN, true)
 
 /**
  * Returns the failure of a move whose source restarted before the move began.
@@ -20,6 +24,6 @@ export const NOT_BEGUN = 'its source was restarted before it began'
 export const notBegun = (vm: string, to: string): Failure => ({
   code: 'MOVE_CANCELLED',
   vm,
-  why: NOT_BEGUN,
+  why: spelled(NOT_BEGUN),
   next: `godwit vm move ${vm} --to ${to} again, with the same options; the VM is where it was`,
 })

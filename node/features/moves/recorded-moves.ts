@@ -8,7 +8,7 @@
 import { describeFailure, type Failure, nextStep } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { heard } from '../../../protocols/phrases.ts'
-import { NOT_BEGUN, notBegun } from '../../../migration/move/not-begun.ts'
+import { STORED_NOT_BEGUN, notBegun } from '../../../migration/move/not-begun.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
 import { fullName } from '../../state/peer-names.ts'
@@ -49,7 +49,7 @@ export function* showRecordedMove(context: Context, typed: string): Routine<JobV
   if (move === undefined) return undefined
   const job = viewOf(context, move)
   if (move.state === 'intended') return job
-  if (move.state === 'cancelled' && move.why === NOT_BEGUN)
+  if (move.state === 'cancelled' && move.why === STORED_NOT_BEGUN)
     return ended(job, notBegun(move.name, `${job.toSite}/${job.toPeer}`), 'cancelled')
   if (move.state === 'cancelled')
     return ended(job, { code: 'MOVE_CANCELLED', vm: move.name, why: heard(move.why) }, 'cancelled')

@@ -8,7 +8,7 @@ import { hearsSource } from './invited.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { moveOfAttempt } from '../../../../migration/move/attempt.ts'
 import { isForDestination } from '../../../../migration/move/destination.ts'
-import { NOT_BEGUN, UNMARKED } from '../../../../migration/move/not-begun.ts'
+import { STORED_NOT_BEGUN, UNMARKED } from '../../../../migration/move/not-begun.ts'
 import { isPreparing } from '../../../../migration/move/source.ts'
 import { message as moveMessage, type Message, PROTOCOL } from '../../../../protocols/move/messages.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
@@ -424,7 +424,7 @@ export class Moves {
       if (state !== 'intended' || source !== self || this.#outbound.get(m)?.ended === false) continue
       if (agreement.site.state.vms[vm]?.move?.m === m || UNMARKED.has(jobs.interrupted(m)?.phase ?? ''))
         continue
-      this.#withdraw(move, { why: NOT_BEGUN })
+      this.#withdraw(move, { why: STORED_NOT_BEGUN })
     }
   }
 
