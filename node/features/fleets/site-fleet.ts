@@ -3,7 +3,7 @@
  * all in-memory state.
  */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
-import { describeFailure } from '../../../protocols/errors.ts'
+import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import { FLEETS, TRANSITIONS } from '../../../protocols/features.ts'
 import type { FleetReport } from '../../../protocols/fleets.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
@@ -127,27 +127,17 @@ function* look(own: Memory): Routine<Rest> {
     yield* startChore(own, key, perform(own, step, fleet), pauseMs)
   }
   const failure = steps.map(({ key }) => own.chores.get(key)?.failure).find(Boolean)
+  const noteOf = (fault: Failure) => ({ why: describeFailure(fault), code: 'other' })
   let shown: FleetReport | undefined
   if (refused !== undefined)
-    shown = {
-      ...report,
-      target: refused.revision,
-      state: 'blocked',
-      why: describeFailure(refused.failure),
-      code: 'other',
-    }
+    shown = { ...report, target: refused.revision, state: 'blocked', ...noteOf(refused.failure) }
   else if (unread !== undefined && report.state === 'current') {
     const why = `it cannot fetch the revision: ${describeFailure(unread)}`
     shown = { ...report, target: newestNumber(listed), state: 'blocked', why, code: 'other' }
   } else if (report.state === 'held') shown = { ...report, target: offer?.revision ?? report.target }
   else if (failure !== undefined) {
     const isBlocked = update?.kind !== 'confirm' && report.state !== 'failed'
-    shown = {
-      ...report,
-      why: describeFailure(failure),
-      code: 'other',
-      ...(isBlocked && { state: 'blocked' }),
-    }
+    shown = { ...report, ...noteOf(failure), ...(isBlocked && { state: 'blocked' }) }
   } else if (!isOutdated && update?.kind !== 'confirm') shown = report
   const reportInMs = shown === undefined ? Infinity : yield* publishReport(own, fleet, shown)
   const watchesTime =

@@ -126,10 +126,11 @@ export function* publishReport(
   const keepsCodes = own.context.agreement.site.level >= OWNED_FACTS
   const report = { ...rest, ...(why && { why: shortened(why, 300), ...(keepsCodes && { code }) }) }
   const nowMs = own.context.ports.clock.nowMs()
-  // Numbers in `why` are ignored, because the same problem may show different numbers at each attempt.
+  // The code `other` covers errors, which may show other numbers at each attempt, so its numbers are ignored. With any
+  // other code the numbers name a VM or a revision.
   const gist = (each: FleetReport | undefined): unknown => ({
     ...each,
-    why: each?.why?.replaceAll(/[\d.]+/g, ''),
+    why: code === 'other' ? each?.why?.replaceAll(/[\d.]+/g, '') : each?.why,
   })
   if (!isDeepStrictEqual(gist(report), gist(own.report?.report))) own.report = { report, sinceMs: nowMs }
   if (isDeepStrictEqual(gist(report), gist(fleet.head.report))) return Infinity
