@@ -35,7 +35,7 @@ import { hostedAt } from './observation/history/usage.ts'
 import { Bugs } from './base/events/bugs.ts'
 import { Loops } from './toolkit/loops.ts'
 import type { Context } from './features/context.ts'
-import { withCauses } from './features/older-peers/sentences.ts'
+import { reportWithCauses } from './features/older-peers/received.ts'
 
 export class Node {
   readonly context: Context
@@ -141,7 +141,7 @@ export class Node {
       ...shared,
       bugs,
       vms: guests.vms,
-      addCauses: withCauses,
+      addCauses: reportWithCauses,
       damage: () => images.retention.damageReport(),
       loadHistory,
       traffic,

@@ -12,6 +12,30 @@ const word = text(256)
 
 /** The parameters of each cause, keyed by the cause's code. */
 const PARAMETERS = {
+  // These codes say why a host cannot take a VM. They are in the order of what their remedies cost (`cheapestFirst`): a
+  // change of a host, then a change of the VM, and then stopping another VM for its port.
+  drained: {},
+  'disk-full': {},
+  'no-folder': {},
+  unwritable: {},
+  'no-label': { label: word, value: word },
+  'other-label': { label: word },
+  'not-apart': {},
+  'not-together': {},
+  'not-met': {},
+  'no-device': {},
+  /** A forwarded port is taken. `vm` is the VM that has the port, if that is known. */
+  'port-in-use': { port: word, vm: optional(word) },
+  resting: {},
+  'store-full': {},
+  'pool-covered': {},
+  'no-room': {},
+  /** The host lacks something that the VM needs, such as a program or a kind of CPU. */
+  'host-lacks': {},
+  /** The host lacks a bridge. `other` is a bridge that it has. */
+  'no-bridge': { bridge: word, other: optional(word) },
+  pinned: {},
+  // These codes apply to any reason.
   /** The reason needs no advice of its own. `failure` is the code of its error, if it is an error. */
   other: { failure: optional(word) },
   /** The cause comes from a later version, or cannot be read. */
@@ -31,28 +55,6 @@ const PARAMETERS = {
   'no-image': { image: word },
   /** The guest is paused. `by` is a `PauseReason` of the drivers. */
   paused: { by: word },
-  // These codes say why a host cannot take a VM.
-  drained: {},
-  resting: {},
-  'disk-full': {},
-  'store-full': {},
-  'no-folder': {},
-  unwritable: {},
-  'pool-covered': {},
-  'no-room': {},
-  /** The host lacks something that the VM needs, such as a program or a kind of CPU. */
-  'host-lacks': {},
-  /** The host lacks a bridge. `other` is a bridge that it has. */
-  'no-bridge': { bridge: word, other: optional(word) },
-  'no-device': {},
-  /** A forwarded port is taken. `vm` is the VM that has the port, if that is known. */
-  'port-in-use': { port: word, vm: optional(word) },
-  'no-label': { label: word, value: word },
-  'other-label': { label: word },
-  'not-met': {},
-  'not-apart': {},
-  'not-together': {},
-  pinned: {},
   // These codes say why a VM is not protected as its rule asks.
   'catching-up': {},
   'needs-restart': {},
@@ -92,6 +94,14 @@ export const because = <const Text>(cause: Cause | BareCode, why: Text): Reason<
 /** Puts a host's name before a reason such as "is draining", and into its cause. */
 export const atHost = (host: string, { cause, why }: Reason): Reason =>
   because({ ...cause, host }, `${host} ${why}`)
+
+/** The most causes of hosts in one refusal, which has to fit into a frame. */
+const HOST_CAUSES_MAX = 8
+const CODES = Object.keys(PARAMETERS)
+
+/** Selects, among the causes for which hosts have refused a VM, those with the cheapest remedies, in that order. */
+export const cheapestFirst = (causes: readonly Cause[]): Cause[] =>
+  causes.toSorted((a, b) => CODES.indexOf(a.code) - CODES.indexOf(b.code)).slice(0, HOST_CAUSES_MAX)
 
 /** Validates a cause from another peer. It never throws, because a cause only informs. */
 export function readCause(value: unknown): Cause {

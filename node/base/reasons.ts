@@ -1,12 +1,5 @@
 /** Turns failures and phrases, which have codes of their own, into reasons (protocols/causes.ts). */
-import {
-  type BareCode,
-  because,
-  type Cause,
-  type CauseCode,
-  readCause,
-  type Reason,
-} from '../../protocols/causes.ts'
+import { type BareCode, because, type Cause, readCause, type Reason } from '../../protocols/causes.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { UNPROTECTED_WHY_MAX } from '../../protocols/limits.ts'
 import type { Words } from '../../protocols/phrases.ts'
@@ -51,25 +44,3 @@ function causeOfPhrase(why: Words): Cause | BareCode | undefined {
   const [other] = why.has.split(' ')
   return { code: why.say, bridge: why.name, ...(other && { other }) }
 }
-
-/**
- * The causes of a refused failover, by what their remedies cost. A change of a host comes first, then a change of the
- * VM, and stopping another VM for its port comes last.
- */
-const BY_COST: readonly CauseCode[] = [
-  'drained',
-  'disk-full',
-  'no-folder',
-  'unwritable',
-  'no-label',
-  'other-label',
-  'not-apart',
-  'not-together',
-  'not-met',
-  'no-device',
-  'port-in-use',
-]
-const costOf = ({ code }: Cause): number => (BY_COST.includes(code) ? BY_COST.indexOf(code) : BY_COST.length)
-
-export const cheapestFirst = (causes: readonly Cause[]): Cause[] =>
-  causes.toSorted((a, b) => costOf(a) - costOf(b))

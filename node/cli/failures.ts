@@ -4,7 +4,7 @@ import { exitOf, type Failure, failureOf, GodwitError } from '../../protocols/er
 import { type ErrorEnvelope, errorEnvelope, SCHEMA } from '../endpoints/control/envelope.ts'
 import type { JobView } from '../rpc/views.ts'
 import { clean, jsonText } from '../base/text.ts'
-import type { Cause } from '../../protocols/causes.ts'
+import { type Cause, readCause } from '../../protocols/causes.ts'
 
 /** The exit status for an incomplete answer, or for work that is only partly done. */
 export const PARTIAL = 7
@@ -32,12 +32,8 @@ export function envelopeOf(error: unknown, peer: string): ErrorEnvelope {
   return error instanceof Refused ? error.envelope : errorEnvelope(failureOf(error), peer)
 }
 
-/** Returns the cause of an error from a peer of any release. */
-export async function causeOfError(error: unknown): Promise<Cause> {
-  const { details, message } = envelopeOf(error, '')
-  const older = await import('../features/older-peers/sentences.ts')
-  return older.causeIn({ cause: details['cause'], why: message })
-}
+/** Returns the cause that a peer has given with an error. An error without a cause has the cause `unknown`. */
+export const causeOfError = (error: unknown): Cause => readCause(envelopeOf(error, '').details['cause'])
 
 /** Builds an error for a failed job, which records only the code and the text of its failure. */
 export function failureOfJob(job: JobView): Refused {

@@ -82,7 +82,7 @@ async function publishAtPeer(session: Session, order: object): Promise<boolean> 
     const answer = await unlessOlder(session.get('fleet.rollback', { ...order, copyMs: 0 }))
     return answer !== undefined
   } catch (error) {
-    if ((await causeOfError(error)).code === 'copy-timeout') return false
+    if (causeOfError(error).code === 'copy-timeout') return false
     throw error
   }
 }

@@ -19,6 +19,7 @@ import { type Selection, select } from './output/selection.ts'
 import type { Read } from '../base/config/config.ts'
 import type { Answer, Method } from '../rpc/operations.ts'
 import { Wait } from './waits/wait.ts'
+import { answerWithCauses, failureWithCauses } from '../features/older-peers/received.ts'
 
 /** The longest delay that setTimeout supports. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1
@@ -221,7 +222,8 @@ export class Session implements Typed {
     const outcome = answered.ok ? answered : ((await askOlder(client, request, answered.failure)) ?? answered)
     clearTimeout(hint)
     if (this.has('verbose')) this.note(`${method}: ${this.peer} answered in ${this.io.nowMs() - begun} ms`)
-    if (outcome.ok) return outcome.value as Answered<Answer<M>>
+    if (outcome.ok)
+      return { ...outcome.value, value: answerWithCauses(method, outcome.value.value) } as Answered<Answer<M>>
     if (outcome.failure.code === 'DAEMON_UNREACHABLE') {
       // Only the failed connection is closed, because the command's run for another name on its command line may
       // already have reconnected.
@@ -230,7 +232,7 @@ export class Session implements Typed {
     }
     if (!Object.hasOwn(RULES, outcome.failure.code))
       throw new Refused(errorEnvelope(outcome.failure, this.peer))
-    const { failure } = outcome
+    const failure = failureWithCauses(method, outcome.failure)
     if (
       failure.code === 'HOST_ASLEEP' &&
       !this.has('dryRun') &&

@@ -26,9 +26,8 @@ export async function retryOnConflict<T>(session: Session, change: (bind: Bind) 
       return await change(bind)
     } catch (error) {
       const { code, message } = envelopeOf(error, '')
-      const older = await import('../features/older-peers/sentences.ts')
-      const isOlderPeer = bind === boundTo && older.refusesParameter(message, 'ifDigest')
-      if (attempt === CONFLICT_ATTEMPTS || !(isOlderPeer || isConflict(code, await causeOfError(error))))
+      const isOlderPeer = bind === boundTo && message.includes('ifDigest')
+      if (attempt === CONFLICT_ATTEMPTS || !(isOlderPeer || isConflict(code, causeOfError(error))))
         throw error
       if (isOlderPeer) bind = () => Promise.resolve({})
       else await session.io.sleep(CONFLICT_PAUSE_MS)

@@ -105,8 +105,8 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly bugs: Pick<Bugs, 'mark'>
   readonly counts: Counters
-  /** Adds the causes that a host of an older release leaves out of its report of a VM. */
-  readonly addCauses: (vm: Sample['vms'][number]) => Sample['vms'][number]
+  /** Adds the causes that a peer of an older release leaves out of a sample or a digest. */
+  readonly addCauses: <T extends Sample | Digest>(report: T) => T
   readonly damage: () => Sample['damage']
   readonly jobs: { list(): JobView[] }
   readonly vms: Vms
@@ -268,12 +268,10 @@ export class Observation {
   }
 
   digest(site: string): SeenDigest | undefined {
-    return digestOf(
-      this.#reports,
-      site,
-      this.#ports.clock.nowMs(),
-      (peer) => this.liveness.reachability(peer).reachable,
-    )
+    const isReachable = (peer: PeerId): boolean => this.liveness.reachability(peer).reachable
+    const seen = digestOf(this.#reports, site, this.#ports.clock.nowMs(), isReachable)
+    // The stored digest stays as it was sent, because this peer passes it on to others.
+    return seen && { ...seen, digest: this.#deps.addCauses(seen.digest) }
   }
 
   /** Returns the stored digests of these sites (their reports on their VMs and hosts), for a peer that has missed them. */
@@ -398,10 +396,7 @@ export class Observation {
   #receiveSample(from: PeerId, frame: Uint8Array): Verdict {
     const ownSite = this.#config.identity.site
     return this.#judge('sample', () => {
-      const sent = sample.decode(frame)
-      const vms = sent.vms.map(this.#deps.addCauses)
-      // An unchanged telemetry sample is not copied, because simulated peers share it.
-      const received = vms.every((vm, at) => vm === sent.vms[at]) ? sent : { ...sent, vms }
+      const received = this.#deps.addCauses(sample.decode(frame))
       const before = this.#reports.samples.get(received.author)?.value
       const verdict = receiveSample(this.#reports, received, { ...this.#arrivalFrom(from), ownSite })
       const isLeader = this.#deps.agreement.site.role === 'leader'

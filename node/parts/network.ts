@@ -16,6 +16,7 @@ import { type Gate, PeerRequests } from '../rpc/peer-requests.ts'
 import { offer, OFFERING } from '../toolkit/relations.ts'
 import { tryToCatchUp } from '../toolkit/logs.ts'
 import type { Context } from '../features/context.ts'
+import { outcomeWithCauses } from '../features/older-peers/received.ts'
 
 type Dependencies = {
   /** Returns the context of operations. The context is created last, and no operation runs before that. */
@@ -69,6 +70,7 @@ export class Network {
       (failure, isForwarded) => agreement().explained(failure, isForwarded),
       this.patience,
     )
+    this.rpc.translate = outcomeWithCauses
     this.rpc.onSent = (peer, method, params) => {
       if (OFFERING.requests.has(method)) offer(deps.context(), peer, params)
     }

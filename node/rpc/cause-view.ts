@@ -1,4 +1,4 @@
-/** The schema of a cause (protocols/causes.ts) in an answer. It admits the codes of later versions, so readers call `readCause`. */
+/** The schema of a cause (protocols/causes.ts) in an answer. It admits the codes of later versions, which become `unknown` on receipt. */
 import { z } from 'zod'
 import type { Cause } from '../../protocols/causes.ts'
 

@@ -43,6 +43,8 @@ export class PeerRequests implements Rpc {
   readonly #first = new Set<PeerId>()
   /** A hook that is called for each request to another peer. */
   onSent: (peer: PeerId, method: string, params: unknown) => void = () => {}
+  /** A hook that adds to another peer's answer what an older release leaves out. */
+  translate: (method: string, outcome: Outcome<unknown>) => Outcome<unknown> = (_, outcome) => outcome
 
   /**
    * `explain` adds what this peer knows about the cause of a failure. `patient` sends the requests that wait beyond
@@ -137,7 +139,8 @@ export class PeerRequests implements Rpc {
     this.onSent(peer, method, params)
     const short = leanQuestion(method, params)
     const frame = ask.encode({ method, params: JSON.stringify(short), hops: hops + 1 })
-    const told: Done<Uint8Array> = (outcome) => done(outcome.ok ? decodeAnswer(outcome.value) : outcome)
+    const told: Done<Uint8Array> = (outcome) =>
+      done(this.translate(method, outcome.ok ? decodeAnswer(outcome.value) : outcome))
     const askFirst = (): void => {
       const what = `${method} with these options on ${peer}, which runs an older godwit,`
       if (firstReleaseTakes(method, short)) requester.request(peer, FIRST_ASK, frame, timeoutMs, told)

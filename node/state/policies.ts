@@ -8,8 +8,9 @@ import {
   REBALANCE_STEPS_MAX,
   REASON_LENGTH_MAX,
 } from '../../protocols/limits.ts'
-import { integer, list, number, type Of, optional, record, text } from '../../protocols/shape.ts'
+import { integer, list, number, type Of, optional, record, since, text } from '../../protocols/shape.ts'
 import { wallMs } from './plans.ts'
+import { OWNED_FACTS } from '../../protocols/features.ts'
 
 const versionNumber = integer(0, 2 ** 32)
 export const policyFields = {
@@ -48,6 +49,8 @@ export const advice = record({
   held: reason,
   /** The problems that the advised steps do not fix. */
   notices: list(reason, ADVICE_NOTICES_MAX),
+  /** The key of each notice's problem (`problemOf` of the planner), by which the leader recognizes a repeated notice. */
+  noticeKeys: since(OWNED_FACTS, optional(list(reason, ADVICE_NOTICES_MAX))),
   /** The failure of the administrator's placement program, or an empty string. */
   fault: reason,
 })

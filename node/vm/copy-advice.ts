@@ -16,8 +16,7 @@ export function describeCopy({ at, cause, isAutomatic, since, state, why }: Copy
     'catching-up': `catching up${on}`,
     'out-of-sync': `out of sync${on}`,
   }
-  // Release 0.2.0 sends this sentence without its cause. `vm list` does not load the table of released sentences.
-  const isRepeated = cause === undefined ? why === 'its copy is catching up' : cause.code === 'catching-up'
+  const isRepeated = cause?.code === 'catching-up'
   return `${isAutomatic === true ? 'not armed, ' : ''}${behind[state]}${why === '' || isRepeated ? '' : `: ${why}`}`
 }
 

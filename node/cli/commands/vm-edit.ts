@@ -80,7 +80,7 @@ async function edit(session: Session): Promise<number> {
       return exit
     } catch (error) {
       const { message } = error as Error
-      const isOutdated = (await causeOfError(error)).code === 'spec-outdated'
+      const isOutdated = causeOfError(error).code === 'spec-outdated'
       if (!isOutdated && isAtTerminal(session) && (await isYes(session, `${message}. Edit it again?`)))
         continue
       session.note(

@@ -8,7 +8,6 @@ import type { Difference } from './entry.ts'
 import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { unless } from '../failures.ts'
-import { withCauses } from '../../features/older-peers/sentences.ts'
 
 /**
  * Returns the differences between two drafts of a fleet's revision. Sealed secrets and the waves of the rollout are
@@ -97,7 +96,7 @@ export async function driftOf(
     notes: [
       ...[...troubled].map(([state, all]) => `${state}: ${listed(all.map(({ site }) => site))}`),
       ...sites
-        .map(withCauses)
+
         .filter(hasOutsider)
         .map(({ site, why }) => `${site}: ${why}`),
     ],

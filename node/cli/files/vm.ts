@@ -46,7 +46,6 @@ import {
 import { keepingKernel } from '../../vm/kernel-disc.ts'
 import { withImpliedFirmware } from '../../vm/hardware.ts'
 import { keepsIdentity } from '../../vm/meta-data.ts'
-import { refusesParameter } from '../../features/older-peers/sentences.ts'
 
 const keys = z.strictObject({
   vm: vmName.optional().describe('its name; a spec for `vm create -f` has it under `name`'),
@@ -121,7 +120,7 @@ async function plan(world: World, written: Written): Promise<Plan> {
     const failure = failureOf(error)
     if (
       !['FEATURE_OFF', 'UNSUPPORTED'].includes(failure.code) &&
-      !(failure.code === 'USAGE' && refusesParameter(failure.why, 'applied'))
+      !(failure.code === 'USAGE' && failure.why.includes('applied'))
     )
       throw error
     return planned(undefined)
@@ -368,7 +367,7 @@ async function dryRun<T>(
       failure.used + failure.more <= (quota[failure.resource as keyof typeof quota] ?? Infinity)
     )
       return undefined
-    if (failure.code === 'USAGE' && (await causeOfError(error)).code === 'bad-disk')
+    if (failure.code === 'USAGE' && causeOfError(error).code === 'bad-disk')
       mistake(source, ['disks'], message)
     if (failure.code !== 'NOT_FOUND') throw error
     const { name, what } = failure

@@ -102,6 +102,5 @@ async function sayReached(session: Session, { host, name }: VmView, copy: CopyMa
       `no host takes it over by itself; for that: godwit vm protect ${name} --failover automatic`,
     )
   const { howToArm } = await import('../../features/monitoring/problems/advice.ts')
-  const older = await import('../../features/older-peers/sentences.ts')
-  session.warn([`${name} is not armed: ${copy.why}. ${howToArm({ ...copy, cause: older.causeIn(copy) })}`])
+  session.warn([`${name} is not armed: ${copy.why}. ${howToArm(copy)}`])
 }

@@ -7,7 +7,6 @@ import { isPeerAway } from './job-poller.ts'
 import type { Session } from '../session.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
-import { withCauses } from '../../features/older-peers/sentences.ts'
 
 /** The default timeout of a rollout. Each wave of sites may have to wait for a night. */
 const ROLLOUT_MS = 7 * 24 * 3_600_000
@@ -71,9 +70,7 @@ async function look(session: Session, name: string, number: number): Promise<num
     session.warn([`revision ${number} of ${name} is not confirmed at ${namesOf(sites)}: ${why}`])
   session.warn(
     fleet.sites
-      .filter(
-        (each) => each.state === 'pruned' || (each.state === 'current' && hasOutsider(withCauses(each))),
-      )
+      .filter((each) => each.state === 'pruned' || (each.state === 'current' && hasOutsider(each)))
       .flatMap(({ site, why }) => (why ? `${site}: ${why}` : [])),
   )
   session.note(`${name}, revision ${number}: stable, at ${fleet.updated} of ${fleet.total} sites`)

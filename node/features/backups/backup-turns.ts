@@ -15,7 +15,6 @@ import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { VmMarks } from '../../vm/vm-marks.ts'
 import { because, type Cause } from '../../../protocols/causes.ts'
 import { forGossip, reasonOf } from '../../base/reasons.ts'
-import { causeIn } from '../older-peers/sentences.ts'
 import { shortened } from '../../base/text.ts'
 
 /** The maximum length of a backup's error in the writer's answer and in the event `backup-failed`. */
@@ -116,8 +115,8 @@ export class BackupTurns {
       if (failing === undefined) continue
       const { to, via } = failing.wanted.rule
       const why = failing.whys[kind]
-      const cause = kind === 'backup' ? causeIn({ ...failing.whys, why }) : 'other'
-      return { backupFault: { kind, ...forGossip(because(cause, why)), to, via } }
+      const cause = kind === 'backup' ? failing.whys.cause : undefined
+      return { backupFault: { kind, ...forGossip(because(cause ?? 'other', why)), to, via } }
     }
     return {}
   }

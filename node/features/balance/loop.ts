@@ -8,12 +8,12 @@
  * Invariant: a round that finds the same causes as the current advice writes nothing, neither to the log nor to the
  * journal.
  */
-import { PLACEMENT } from '../../../protocols/features.ts'
+import { OWNED_FACTS, PLACEMENT } from '../../../protocols/features.ts'
 import { ADVICE_NOTICES_MAX, REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
 import { attemptIsolated, type Routine } from '../../base/routine.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
-import { reasonText } from '../../placement/planner/steps.ts'
-import { causeOf, causesOf, clip, idOf, movesIn, recommendationOf } from '../../placement/policy/advice.ts'
+import { problemOf, reasonText } from '../../placement/planner/steps.ts'
+import { causesOf, clip, idOf, movesIn, recommendationOf } from '../../placement/policy/advice.ts'
 import { movesLeft, pausedBy } from '../../placement/policy/past-moves.ts'
 import { isOpen, policyOf } from '../../placement/policy/site-policy.ts'
 import type { Advice } from '../../state/policies.ts'
@@ -23,6 +23,7 @@ import type { Loop } from '../../toolkit/loops.ts'
 import { hostsOfSite, RECORDED_MS } from '../placement/load.ts'
 import { planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
 import type { Context } from './context.ts'
+import { problemOfNotice } from '../older-peers/sentences.ts'
 
 /**
  * The delay before planning after a change of the site's log. Commands come in bursts, and a new leader must first hear
@@ -118,39 +119,44 @@ function whyHeld({ agreement: { site }, config, ports }: Context): string | unde
 function adviceFor(
   context: Context,
   snapshot: Snapshot,
-  { cold, steps, unmet }: Proposal,
+  { cold, problems, steps, unmet }: Proposal,
   held: string,
 ): Advice | undefined {
   const { agreement, ports } = context
   const { fault } = context.balance
   const standing = adviceOf(context)
-  const known = new Set(standing?.notices.map(causeOf))
+  const known = new Set(noticedIn(standing))
   const { noticeAbove } = policyOf(agreement.site.state).planner
-  const faults = unmet.flatMap(({ goal, reason }) => {
+  const faults = new Map<string, string>()
+  for (const { goal, reason } of unmet) {
+    const problem = problemOf(reason)
     // A broken placement rule gets no notice in the rebalancing advice, because it is reported as a separate problem.
-    if (goal === 'rules') return []
-    const text = reasonText(reason)
-    if (steps.some(({ why }) => causeOf(why) === causeOf(text))) return []
-    return reason.code === 'load' && reason.percent <= 100 * noticeAbove && !known.has(causeOf(text))
-      ? []
-      : text
-  })
-  const notices = [...new Set(faults).values().take(ADVICE_NOTICES_MAX - cold.length), ...cold].map(clip)
+    if (goal === 'rules' || problems.includes(problem)) continue
+    if (reason.code === 'load' && reason.percent <= 100 * noticeAbove && !known.has(problem)) continue
+    if (faults.size < ADVICE_NOTICES_MAX - cold.length) faults.set(reasonText(reason), problem)
+  }
+  const notices = [...faults.keys(), ...cold].map(clip)
+  const keys = agreement.site.level >= OWNED_FACTS && { noticeKeys: [...faults.values(), ...cold].map(clip) }
   if (steps.length + notices.length === 0 && fault === '') return undefined
-  const causes = causesOf(snapshot, steps)
-  if (standing?.causes === causes) return { ...standing, held, notices, fault }
+  const causes = causesOf(snapshot, { problems, steps })
+  if (standing?.causes === causes) return { ...standing, held, notices, ...keys, fault }
   return {
     causes,
     atMs: Math.floor(ports.clock.wallMs()),
     steps: steps.slice(0, REBALANCE_STEPS_MAX),
     held,
     notices,
+    ...keys,
     fault,
   }
 }
 
 const keyOf = (advice: Advice | undefined): string | undefined =>
-  advice && JSON.stringify([advice.causes, advice.held, advice.fault, advice.notices.map(causeOf).sort()])
+  advice && JSON.stringify([advice.causes, advice.held, advice.fault, noticedIn(advice).toSorted()])
+
+/** Returns the key of the problem behind each notice of the rebalancing advice. */
+const noticedIn = (advice: Advice | undefined): readonly string[] =>
+  advice?.noticeKeys ?? advice?.notices.map(problemOfNotice) ?? []
 
 function* advise(context: Context, advice: Advice | undefined): Routine {
   const { agreement, balance, config, ports } = context
@@ -159,11 +165,11 @@ function* advise(context: Context, advice: Advice | undefined): Routine {
   if (agreement.site.level < PLACEMENT) balance.advice = advice
   else yield* proposeSite(context, { kind: 'site-advice', ...(advice && { advice }) })
   const site = config.identity.siteName
-  const known = new Set(before?.notices.map(causeOf))
+  const known = new Set(noticedIn(before))
   const recommended = advice && recommendationOf(agreement.site.state, advice)
   if (recommended && idOf(advice?.steps) !== idOf(before?.steps))
     ports.events.record('balance-recommended', { site, steps: recommended.steps, first: recommended.first })
-  for (const why of advice?.notices ?? [])
-    if (!known.has(causeOf(why))) ports.events.record('balance-notice', { site, why })
+  for (const [at, why] of advice?.notices.entries() ?? [])
+    if (!known.has(noticedIn(advice)[at] ?? '')) ports.events.record('balance-notice', { site, why })
   if (advice === undefined) ports.events.record('balance-settled', { site })
 }

@@ -51,7 +51,7 @@ export const REBALANCE = {
     const { advice } = site.state
     const { accept = idOf(planned.steps) } = params
     const stands =
-      advice?.causes === causesOf(planned.snapshot, planned.steps) &&
+      advice?.causes === causesOf(planned.snapshot, planned) &&
       movesIn(advice.steps) <= (params.movesMax ?? Infinity)
     const steps = [planned.steps, ...(stands ? [advice.steps] : [])].find((each) => idOf(each) === accept)
     if (steps === undefined) {

@@ -12,8 +12,8 @@ import type { Host } from '../../placement/filters.ts'
 import { planning } from '../../placement/planner/plan.ts'
 import type { Policy } from '../../placement/planner/policy.ts'
 import type { Snapshot, SnapshotVm } from '../../placement/planner/snapshot.ts'
-import type { Unmet } from '../../placement/planner/steps.ts'
-import { advisedSteps, jobSteps } from '../../placement/policy/advice.ts'
+import { type Plan as PlannerResult, problemOf, type Unmet } from '../../placement/planner/steps.ts'
+import { advisedSteps, type Fixes, jobSteps } from '../../placement/policy/advice.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
 import type { Plan } from '../../state/plans.ts'
 import type { AdvisedStep } from '../../state/policies.ts'
@@ -28,8 +28,7 @@ import type { Context } from './context.ts'
 /** The most moves in one job. The job's remaining 16 steps are for waking hosts and putting them to sleep. */
 export const MOVES_MAX = REBALANCE_STEPS_MAX - 16
 
-export type Proposal = {
-  readonly steps: readonly AdvisedStep[]
+export type Proposal = Fixes & {
   readonly unmet: readonly Unmet[]
   /** At most one notice about the guests that stay only because they cannot move live. */
   readonly cold: readonly string[]
@@ -65,15 +64,20 @@ export function* propose(
 ): Routine<Proposal> {
   const policy = { ...terms, movesMax: Math.min(terms.movesMax, MOVES_MAX) }
   const first = yield* runSearch(planning(snapshot, policy))
-  const wanted = advisedSteps(snapshot, first)
-  if (wanted.every(({ kind }) => kind !== 'move')) return { steps: wanted, unmet: first.unmet, cold: [] }
+  const wanted = proposalOf(snapshot, first)
+  if (wanted.steps.every(({ kind }) => kind !== 'move')) return wanted
   const costs = yield* readCosts(context)
   function* planningWithCosts() {
     return yield* planning(yield* mapVms(snapshot, withCosts(costs, movesCold)), policy)
   }
   const plan = yield* runSearch(planningWithCosts())
-  const cold = movesCold ? [] : coldNotice(snapshot, wanted, costs)
-  return { steps: advisedSteps(snapshot, plan), unmet: plan.unmet, cold }
+  const cold = movesCold ? [] : coldNotice(snapshot, wanted.steps, costs)
+  return { ...proposalOf(snapshot, plan), cold }
+}
+
+function proposalOf(snapshot: Snapshot, plan: PlannerResult): Proposal {
+  const problems = plan.steps.map(({ reason }) => problemOf(reason))
+  return { steps: advisedSteps(snapshot, plan), problems, unmet: plan.unmet, cold: [] }
 }
 
 function coldNotice({ hosts }: Snapshot, wanted: readonly AdvisedStep[], { whyCold }: Costs): string[] {

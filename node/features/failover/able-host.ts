@@ -11,7 +11,6 @@ import { whyNoStartHere } from '../moves/start-here.ts'
 import { sentenceFor } from './standby-preparation.ts'
 import type { Context, Handlers } from './context.ts'
 import { because } from '../../../protocols/causes.ts'
-import { causeIn } from '../older-peers/sentences.ts'
 
 /**
  * The timeout for one host's start check. It is short because the check reads only a few small files, and one request
@@ -49,8 +48,7 @@ export function* withoutUnableHosts(
     )
     // A host that sleeps, or has an older version, is judged by what it has published.
     if (!answer.ok || answer.value.lacks === undefined) break
-    const { cause, lacks: why } = answer.value
-    const reason = cannotStart(because(causeIn({ cause, why }), why))
+    const reason = cannotStart(because(answer.value.cause ?? 'other', answer.value.lacks))
     hosts = hosts.map((host) => (host.id === chosen ? { ...host, available: false, ...reason } : host))
   }
   return hosts

@@ -47,7 +47,7 @@ import { listedVms } from '../vms/list.ts'
 import { withoutUnableHosts } from './able-host.ts'
 import { askHomePeers, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 import type { Context, Handlers } from './context.ts'
-import { cheapestFirst } from '../../base/reasons.ts'
+import { cheapestFirst } from '../../../protocols/causes.ts'
 
 type Order = Params<'vm.failover.plan'>
 type Target = { readonly site: string; readonly host: PeerId | undefined }
@@ -102,7 +102,7 @@ export const FAILOVER_PLAN = {
     const next = request.devices
       ? `godwit vm set ${vm.name} --device '' lets it fail over without its devices`
       : `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
-    const causes = cheapestFirst(placed.causes.filter(({ code }) => code !== 'temporary')).slice(0, 8)
+    const causes = cheapestFirst(placed.causes.filter(({ code }) => code !== 'temporary'))
     refuse({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64), causes, next })
   },
 } satisfies Handlers

@@ -14,7 +14,8 @@ import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { leadingOf, type Survey, survey, type SurveyedSite } from './survey.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import type { Context } from './context.ts'
-import { causeIn } from '../older-peers/sentences.ts'
+import { readCause } from '../../../protocols/causes.ts'
+import { causeOfSentence } from '../older-peers/sentences.ts'
 
 export const showFleets = (context: Context): FleetStatus[] =>
   fleetsOf(context.agreement.mesh.state).map((fleet) => showFleet(context, fleet))
@@ -132,7 +133,9 @@ function showSite(
     running: isReporterGone ? 0 : Math.max(0, (report?.running ?? 0) - down),
     changes: report?.changes ?? 0,
     conflicts: report?.conflicts ?? 0,
-    ...(report?.why && { cause: causeIn({ why: report.why, cause: report.code && { code: report.code } }) }),
+    ...(report?.why && {
+      cause: report.code ? readCause({ code: report.code }) : causeOfSentence(report.why),
+    }),
     why:
       contact === 'outdated'
         ? `install godwit ${config.version} (feature level ${agreement.mesh.level}) or newer on all its hosts`

@@ -1,11 +1,11 @@
 /**
  * Derives structured cause codes from the reasons that peers up to release 0.2.0 send only as sentences. Such a peer
  * also drops the causes from the reports that it passes on.
- * Invariant: the table of sentences is frozen. It describes released sentences, so a new or reworded sentence gets no
+ * Invariant: the tables are frozen. They describe released sentences, so a new or reworded sentence gets no
  * row.
  */
 import { type Cause, type CauseCode, readCause } from '../../../protocols/causes.ts'
-import { describeFailure, type Failure } from '../../../protocols/errors.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 
 /**
  * The first row whose pattern matches an older peer's sentence gives the cause's code. The pattern's named groups are
@@ -29,11 +29,7 @@ const SENTENCES: readonly (readonly [pattern: RegExp, code: CauseCode, parameter
   [/^its (operating system )?(?<by>crashed|watchdog)( has fired)?$/, 'paused'],
   [/`godwit fleet adopt/, 'outside-fleet'],
   [/has not passed its checks with revision/, 'unproven'],
-  [/has changed since it was read/, 'spec-outdated'],
-  [/another vm set/, 'spec-busy'],
-  [/no peer of that site is connected$/, 'site-unreachable'],
   [/^is hidden under a disk/, 'pool-covered'],
-  [/^copying the images of revision/, 'copy-timeout'],
   [/is pinned/, 'pinned'],
   [/catching up$/, 'catching-up'],
   [/restart or move it/, 'needs-restart'],
@@ -65,56 +61,46 @@ const SENTENCES: readonly (readonly [pattern: RegExp, code: CauseCode, parameter
   [/does not meet "/, 'not-met'],
   [/(no|given?|cannot have) device/, 'no-device'],
   [/bridge|(^|host |, )has no |cannot use runtime|cannot start it: /, 'host-lacks'],
-  [/^disk \d/, 'bad-disk'],
+]
+
+/** The errors that have a cause. The columns are the error's code, a pattern for its message, and the cause's code. */
+export const ERRORS: readonly (readonly [Failure['code'], RegExp, CauseCode])[] = [
+  ['USAGE', /has changed since it was read/, 'spec-outdated'],
+  ['USAGE', /is pinned to its host$/, 'pinned'],
+  ['USAGE', /^disk \d/, 'bad-disk'],
+  ['BUSY', /another vm set/, 'spec-busy'],
+  ['MOVE_REFUSED', /no peer of that site is connected$/, 'site-unreachable'],
+  ['TIMEOUT', /^copying the images of revision/, 'copy-timeout'],
 ]
 
 /** Only this many characters of a sentence are searched, which bounds the work for a text from another peer. */
 const SEARCHED_MAX = 500
 
-type Sent = { readonly why?: string | undefined; readonly cause?: unknown }
-
-/**
- * Returns the machine-readable cause that a peer has sent. If the peer has sent only a sentence, the cause is derived
- * from that sentence.
- */
-export function causeIn({ cause, why = '' }: Sent): Cause {
-  if (cause !== undefined) return readCause(cause)
+/** Returns the cause of a released sentence, or `undefined` if the sentence needs no advice of its own. */
+export function causeOfSentence(why: unknown): Cause | undefined {
+  if (typeof why !== 'string' || why === '') return undefined
   for (const [pattern, code, parameters] of SENTENCES) {
     const found = pattern.exec(why.slice(0, SEARCHED_MAX))
     if (found !== null) return readCause({ code, ...found.groups, ...parameters })
   }
-  return { code: 'other' }
+  return undefined
 }
 
-export const causeInFailure = (failure: Failure): Cause =>
-  causeIn({ ...failure, why: describeFailure(failure) })
+export function causeOfError(code: unknown, message: unknown): Cause | undefined {
+  if (typeof message !== 'string') return undefined
+  const [, , cause] = ERRORS.find(([each, pattern]) => each === code && pattern.test(message)) ?? []
+  return cause && readCause({ code: cause })
+}
 
 /** Returns the cause of each host from a refusal such as "no host can run web: a: is draining; b: is lost". */
-export function causesOfHosts(causes: unknown, why: string): Cause[] {
-  if (Array.isArray(causes)) return causes.map(readCause)
-  const hosts = [...why.matchAll(/[:;] ([\w-]+): ([^;]*)/g)]
-  return hosts.map(([, host = '', words]) => ({ ...causeIn({ why: words }), host }))
+export function causesOfHosts(why: unknown): Cause[] {
+  const hosts = typeof why === 'string' ? [...why.matchAll(/[:;] ([\w-]+): ([^;]*)/g)] : []
+  return hosts.map(([, host, words]) => readCause({ code: 'other', ...causeOfSentence(words), host }))
 }
 
-/** Whether an error is an older peer's refusal of a parameter that it does not know. Only its sentence names the parameter. */
-export const refusesParameter = (message: string, parameter: 'applied' | 'ifDigest'): boolean =>
-  message.includes(parameter)
-
-const MARKS = ['backupFault', 'copy', 'unprotected'] as const
-type Reported = Sent & { readonly [K in (typeof MARKS)[number]]?: Sent | undefined }
-
-/** Returns the report of a VM with a valid cause beside each reason that needs advice. Other reports are not copied. */
-export function withCauses<T extends Reported>(vm: T): T {
-  let report = withCause(vm)
-  for (const key of MARKS) {
-    const mark = vm[key] && withCause(vm[key])
-    if (mark !== vm[key]) report = { ...report, [key]: mark }
-  }
-  return report
-}
-
-function withCause<T extends Sent>(sent: T): T {
-  if (!sent.why && sent.cause === undefined) return sent
-  const cause = causeIn(sent)
-  return cause.code === 'other' && sent.cause === undefined ? sent : { ...sent, cause }
+/** Returns the key of a balancer's notice (`problemOf`), for a site whose log stores only the notice's sentence. */
+export function problemOfNotice(notice: string): string {
+  const [, host, resource] =
+    /^the VMs of (\S+) (?:need|have needed up to) \d+ % of its (\w+)/.exec(notice) ?? []
+  return resource === undefined ? notice : `load ${host} ${resource.toLowerCase()}`
 }

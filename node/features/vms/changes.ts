@@ -46,7 +46,7 @@ import { specWarnings } from './spec-warnings.ts'
 import { whyLocked } from './fleet-locks.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
-import { causeInFailure } from '../older-peers/sentences.ts'
+import { reasonOf } from '../../base/reasons.ts'
 
 /**
  * The VMs whose new spec is not committed yet. A second change is refused meanwhile, because it would start from the
@@ -106,7 +106,7 @@ export const VM_CHANGES = {
         return { vm: outcome.value.name, ...context.points.ruleOf({ spec }) }
       }
       const { failure } = outcome
-      if (attempts === CONFLICT_ATTEMPTS || !isConflict(failure.code, causeInFailure(failure)))
+      if (attempts === CONFLICT_ATTEMPTS || !isConflict(failure.code, reasonOf(failure).cause))
         refuse(failure)
       yield* sleep(CONFLICT_PAUSE_MS)
     }

@@ -69,19 +69,18 @@ function* explain(
 ): Routine<HostVerdict[]> {
   const request = requestOf(vm)
   const terms = yield* explainedTerms(context, request, hosts)
-  const all = verdictsOn(request, withFreePorts(context, hosts, vm), terms).map(
-    ({ cause, host, verdict }) => ({
-      host,
-      verdict,
-      view: {
-        host: host.name,
-        id: host.id,
-        site: context.config.identity.siteName,
-        isPresent: host.id === vm.host,
-        ...(cause && { cause }),
-      },
-    }),
-  )
+  const verdicts = verdictsOn(request, withFreePorts(context, hosts, vm), terms)
+  const all = verdicts.map(({ cause, host, verdict }) => ({
+    host,
+    verdict,
+    view: {
+      host: host.name,
+      id: host.id,
+      site: context.config.identity.siteName,
+      isPresent: host.id === vm.host,
+      ...(cause && { cause }),
+    },
+  }))
   const scored = all
     .flatMap(({ verdict, ...rest }) => (verdict.refusal === undefined ? [{ ...verdict, ...rest }] : []))
     .sort((a, b) => b.score - a.score || Number(b.view.isPresent) - Number(a.view.isPresent))

@@ -24,7 +24,6 @@ import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from './context.ts'
 import { hostState } from '../../observation/host-status.ts'
 import type { Cause } from '../../../protocols/causes.ts'
-import { withCauses } from '../older-peers/sentences.ts'
 
 type Reported = Pick<ReportedVm, 'state' | 'why' | keyof VmMarks | 'cpuSeconds' | 'memoryBytes'>
 type Host = {
@@ -248,7 +247,7 @@ function lookUp(context: Context, id: PeerId): Host {
       const sampled = byId?.get(vm)
       if (sampled !== undefined && seen !== undefined) return { ...sampled, ageMs: seen.ageMs }
       const asked = more?.vms.get(vm)
-      return asked && more && { ...withCauses(asked), ageMs: more.ageMs }
+      return asked && more && { ...asked, ageMs: more.ageMs }
     },
   }
 }
@@ -265,7 +264,7 @@ function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   const seen = id === config.identity.site ? undefined : observation.digest(id)
   if (site === undefined || seen === undefined) return entries
   const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView => ({
-    ...withCauses(vm),
+    ...vm,
     why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
     // Another site's digest (its summary of VMs and hosts) has no job ids, so the id comes from the mesh's log, which
     // has every move between sites.

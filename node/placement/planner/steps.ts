@@ -77,6 +77,10 @@ export const GAIN_UNITS: Readonly<Record<Goal, string>> = {
   evenness: 'imbalance',
 }
 
+/** Returns a key that is equal for two reasons about the same problem. It leaves out a load's figure, which keeps changing. */
+export const problemOf = (reason: Reason): string =>
+  reason.code === 'load' ? `load ${reason.host} ${reason.resource}` : reasonText(reason)
+
 const RESOURCE_NAMES = { cpu: 'CPU', memory: 'memory', disk: 'disk speed' } as const
 
 export function reasonText(reason: Reason): string {

@@ -40,16 +40,16 @@ const digestOf = (value: unknown): string => hash('sha256', JSON.stringify(value
 export const idOf = (steps: readonly AdvisedStep[] = []): string =>
   steps.length === 0 ? '' : digestOf(steps.map(({ from, kind, subject, to }) => [kind, subject, from, to]))
 
-/** Returns a reason without the load figure, which changes with each measurement. */
-export const causeOf = (why: string): string => why.replace(/ (need|have needed up to) \d+ %/, '')
+/** The steps of a plan in their stored form, and the key of the problem (`problemOf`) that each step fixes. */
+export type Fixes = { readonly steps: AdvisedStep[]; readonly problems: readonly string[] }
 
 /**
  * Returns a fingerprint of the problems that a plan fixes. It is equal for two plans in an unchanged site, even if
  * noise in the load makes them choose different VMs.
  */
-export function causesOf({ hosts, vms }: Snapshot, steps: readonly AdvisedStep[]): string {
+export function causesOf({ hosts, vms }: Snapshot, { problems, steps }: Fixes): string {
   if (steps.length === 0) return 'none'
-  const ofLoad = new Set(steps.filter(({ goal }) => goal === 'load').map(({ why }) => causeOf(why)))
+  const ofLoad = new Set(problems.filter((_, at) => steps[at]?.goal === 'load'))
   const ofPower = steps.filter(({ kind }) => kind !== 'move').map(({ kind }) => kind)
   return digestOf([
     [...ofLoad].sort(),

@@ -38,6 +38,7 @@ import { recoveredVms } from './recovered.ts'
 import { findRemains, type KnownVm, type Remains } from './remains.ts'
 import { whySealed } from './secrets.ts'
 import type { Context } from '../context.ts'
+import { cheapestFirst } from '../../../../protocols/causes.ts'
 
 export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
   readonly site: { readonly id: string; readonly name: string }
@@ -244,14 +245,9 @@ function hostFor(
   const placed = placeMember(request, loaded, { ...given, isFailover: true })
   const asleep = placed.ok ? undefined : findSleeper(context, request, loaded, { ...given, isFailover: true })
   if (asleep !== undefined) return ok(asleep)
-  return placed.ok
-    ? ok(placed.host)
-    : failed({
-        code: 'NO_HOST',
-        vm: vm.name,
-        reasons: placed.reasons.slice(0, 8),
-        causes: placed.causes.slice(0, 8),
-      })
+  if (placed.ok) return ok(placed.host)
+  const causes = cheapestFirst(placed.causes)
+  return failed({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 8), causes })
 }
 
 /**

@@ -12,7 +12,6 @@ import { isResting } from '../../../state/sleep.ts'
 import { cannotStart } from '../../../vm/copy-advice.ts'
 import type { Readiness } from './readiness.ts'
 import { because, type Reason } from '../../../../protocols/causes.ts'
-import { causeIn } from '../../older-peers/sentences.ts'
 
 /** The shortest time between two searches for a standby. Each search reads all VMs of the site. */
 const SEARCH_MS = 5_000
@@ -84,13 +83,11 @@ export class StandbyChoice {
 
   /** Returns the reason that the standby has given for being unable to start the VM at present. */
   whyUnprepared(): Reason | undefined {
-    const { cause: sent, fault, isFetching, lacks } = this.#readiness?.of(this.host ?? '') ?? {}
-    const why = lacks ?? fault
-    if (why === undefined)
-      return isFetching === true ? because('temporary', 'is fetching what its next start needs') : undefined
-    const cause = causeIn({ cause: sent, why })
-    if (lacks !== undefined) return cannotStart({ cause, why })
-    return because(cause.code === 'other' ? 'temporary' : cause, `cannot start it yet: ${why}`)
+    const { cause, fault, isFetching, lacks } = this.#readiness?.of(this.host ?? '') ?? {}
+    const known = cause?.code === 'other' ? undefined : cause
+    if (lacks !== undefined) return cannotStart(because(known ?? 'other', lacks))
+    if (fault !== undefined) return because(known ?? 'temporary', `cannot start it yet: ${fault}`)
+    return isFetching === true ? because('temporary', 'is fetching what its next start needs') : undefined
   }
 
   #search(record: SiteVm, wish: Wish, isUseless: boolean): void {

@@ -29,7 +29,6 @@ import {
   timeOf,
 } from './row.ts'
 import { failoverOf } from './site-rows.ts'
-import { causeIn } from '../../older-peers/sentences.ts'
 
 const checksText = ({ failedChecks = [], name: host }: PeerView): string =>
   `On ${host}, ${failedChecks.map(({ name, state, why }) => `${name} is ${state}: ${why}`).join('; ')}`
@@ -167,7 +166,7 @@ export const HOST_ROWS = {
     text: ([{ name, poolFault }]) => {
       const { link, path, pool, stops, why } = poolFault ?? {}
       const advice =
-        causeIn(poolFault ?? {}).code === 'pool-covered'
+        poolFault?.cause?.code === 'pool-covered'
           ? `If the pool holds nothing, restart the peer. Otherwise unmount that disk, stop the pool's VMs and the peer, move the contents of ${path} onto the disk with their hard links, and mount it again.`
           : `Mount it, and all goes on by itself. If it is lost, delete ${link} and restart the peer.`
       return `Pool ${pool} of ${name}, ${path}, ${why}. That stops ${stops || 'no VM'}. ${advice}`

@@ -4,16 +4,14 @@
  * A failover takes CPUs, memory and NICs from the recovery point, so changing them with `vm set` does not help. It
  * takes the policy, the placement rules and the devices from the current spec, so the advice changes only those.
  */
-import { describeFailure } from '../../../../protocols/errors.ts'
 import type { VmView } from '../../../rpc/views.ts'
 import { otherName } from '../../../state/volumes.ts'
 import { lastResort } from './host-remedies.ts'
 import { isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
-import type { Cause } from '../../../../protocols/causes.ts'
-import { causeInFailure, causesOfHosts } from '../../older-peers/sentences.ts'
+import { type Cause, cheapestFirst } from '../../../../protocols/causes.ts'
 import { adviceOf, advise } from './advice.ts'
 import { firstDefined } from '../../../base/collections.ts'
-import { cheapestFirst } from '../../../base/reasons.ts'
+import { reasonOf } from '../../../base/reasons.ts'
 
 /**
  * Returns the remedy for a refused failover, or `undefined` if nothing has to change first. A failover wakes a sleeping
@@ -22,8 +20,8 @@ import { cheapestFirst } from '../../../base/reasons.ts'
 export function forRefusedFailover(vm: VmView, known: Known): Remedy | undefined {
   const refusal = known.refusals?.get(vm.id)
   if (refusal === undefined) return undefined
-  if (refusal.code !== 'NO_HOST') return advise('failover', causeInFailure(refusal), vm, known)
-  const causes = cheapestFirst(causesOfHosts(refusal.causes, describeFailure(refusal)))
+  if (refusal.code !== 'NO_HOST') return advise('failover', reasonOf(refusal).cause, vm, known)
+  const causes = cheapestFirst(refusal.causes ?? [])
   const found =
     forHost(causes, vm.site, known) ?? firstDefined(causes, (cause) => advise('failover', cause, vm, known))
   if (found !== undefined) return found
@@ -41,11 +39,10 @@ export function forAbandoned(site: string, known: Known): Remedy {
       next: ['godwit', 'site', 'remove', site, '--force'],
       does: 'give up the VMs that are left, which have no replica or run elsewhere as forks',
     })
-  const { causes: sent, refusal, to = known.status.site } = known.recoveries?.get(site) ?? {}
+  const { causes = [], refusal, to = known.status.site } = known.recoveries?.get(site) ?? {}
   const next = ['godwit', 'site', 'recover', site, '--to', to, '--force']
   const does = 'start its protected VMs from their replicas'
   if (refusal === undefined) return { next, does }
-  const causes = causesOfHosts(sent, refusal)
   const ofHost = forHost(causes, to, known)
   if (ofHost !== undefined) return ofHost
   const { bridge, other } =

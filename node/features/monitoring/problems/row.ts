@@ -18,6 +18,7 @@ import type { PeerName } from '../../../toolkit/lookup.ts'
 import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
 import type { Lost } from '../../volumes/views.ts'
 import type { PauseReason } from '../../../drivers/guests.ts'
+import type { Cause } from '../../../../protocols/causes.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -92,7 +93,11 @@ export type Recommended = Recommendation & { readonly name: string }
  * The site that should get the VMs of an abandoned site. `refusal` says why the dry run has found a host for none of
  * those VMs.
  */
-export type Recovery = { readonly to: string; readonly refusal?: string; readonly causes?: unknown }
+export type Recovery = {
+  readonly to: string
+  readonly refusal?: string
+  readonly causes?: Cause[] | undefined
+}
 export type Level = ProblemView['level']
 export type Cases<C> = readonly [C, ...C[]]
 export type Row<C> = {

@@ -27,7 +27,6 @@ import {
   vmCommand,
   vmsThat,
 } from './row.ts'
-import { causeIn } from '../../older-peers/sentences.ts'
 import { advise } from './advice.ts'
 
 /** The transient states of a VM, which last only while its host performs one step. */
@@ -180,8 +179,7 @@ export const VM_ROWS = {
 function forFailed(vm: VmView, known: Known): Remedy {
   // Placement's cause for refusing the present host counts too, because QEMU's error does not always say what the host
   // lacks.
-  const verdict = known.details?.get(vm.id)?.verdicts?.find(({ isPresent }) => isPresent)
-  const refusal = verdict && causeIn({ ...verdict, why: verdict.refusal })
+  const refusal = known.details?.get(vm.id)?.verdicts?.find(({ isPresent }) => isPresent)?.cause
   const found =
     forHostDisks(vm, known) ?? advise('failed', vm.cause, vm, known) ?? advise('failed', refusal, vm, known)
   const does = `try again, once the cause is mended (godwit vm logs ${placeOf(vm)})`

@@ -12,7 +12,6 @@ import type { PlanDraft, Step } from '../../../state/plans.ts'
 import { ask, askHere } from '../../../toolkit/ask.ts'
 import { type Asker, refused, type Scene, type StepKind } from './step-kind.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
-import { causeIn } from '../../older-peers/sentences.ts'
 
 type MoveTerms = Omit<Params<'vm.move-batch'>, 'names' | 'isEager'>
 type Movable = { readonly name: string; readonly dependsOn: readonly string[] }
@@ -128,8 +127,7 @@ export const MOVE: StepKind = {
     )
   },
 
-  isPassing: ({ cause, code, error }) =>
-    PASSING.has(code) || causeIn({ cause, why: error }).code === 'site-unreachable',
+  isPassing: ({ cause, code }) => PASSING.has(code) || cause?.code === 'site-unreachable',
 }
 
 /**

@@ -12,12 +12,12 @@ import { attempt, attemptIsolated, type Routine, routineOf, type Runner } from '
 import type { JobView } from '../../../rpc/views.ts'
 import { isOver, type Plan, type Step, type StepChange } from '../../../state/plans.ts'
 import { ask, askHere } from '../../../toolkit/ask.ts'
-import { endOf } from '../../../toolkit/jobs/jobs.ts'
 import { AFTER_BUG_MS } from '../../../toolkit/loops.ts'
 import { MOVE } from './move-steps.ts'
 import { type Action, jobsAhead, nextActions, whyInVain } from './plan-rule.ts'
 import { type Asker, type Measured, refused, type Scene, type StepKind, stepJson } from './step-kind.ts'
 import { SLEEP_STEPS } from './sleep-steps.ts'
+import { reasonOf } from '../../../base/reasons.ts'
 
 /**
  * The kinds of steps in a plan. Adding a kind needs a new feature level, because every possible leader must know the
@@ -151,7 +151,7 @@ export class PlanRunner {
       return true
     }
     if (failure.code === 'JOB_UNWATCHED') return true
-    return step.waits && KINDS[step.kind]?.isPassing({ ...failure, ...endOf(failure) }) === true
+    return step.waits && KINDS[step.kind]?.isPassing({ code: failure.code, ...reasonOf(failure) }) === true
   }
 }
 

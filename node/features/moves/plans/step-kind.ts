@@ -6,7 +6,8 @@ import type { Routine } from '../../../base/routine.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { Plan, Step } from '../../../state/plans.ts'
 import { clippedJson } from '../../../toolkit/jobs/job-records.ts'
-import { type End, endOf } from '../../../toolkit/jobs/jobs.ts'
+import { endOf } from '../../../toolkit/jobs/jobs.ts'
+import type { JobView } from '../../../rpc/views.ts'
 
 export type Asker = Pick<Rpc, 'call' | 'callLocal'>
 
@@ -27,7 +28,7 @@ export type StepKind = {
   /** Starts the step's job. A repeated call starts no second job. `after` lists the jobs that must take effect first. */
   start(scene: Scene, after: string[]): Routine<{ job: string; warnings?: string[] | undefined }>
   /** Returns whether a failure is temporary, and ends when a peer, a link or a leader is back. */
-  isPassing(failure: Pick<End, 'code' | 'error'> & { readonly cause?: unknown }): boolean
+  isPassing(failure: Pick<JobView, 'cause' | 'code'>): boolean
 }
 
 /** Serializes a value for a field of a plan's step. Returns an empty string if the JSON is too long. */

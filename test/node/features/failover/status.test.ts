@@ -8,6 +8,7 @@ import type { SiteVm } from '../../../../node/state/site.ts'
 import type { PeerView, StatusView, VmView } from '../../../../node/rpc/views.ts'
 import { long } from '../../../tier.ts'
 import { PairMesh } from './support.ts'
+import { answerWithCauses } from '../../../../node/features/older-peers/received.ts'
 
 const status = (mesh: PairMesh, at: string): StatusView => mesh.value<StatusView>(at, 'status', {})
 const kinds = (mesh: PairMesh, at: string): string[] => status(mesh, at).problems.map(({ kind }) => kind)
@@ -124,7 +125,8 @@ test('a VM is said to wait only once its disarming has lasted', (t) => {
 })
 
 test('the copy of an older peer is not said twice to be catching up', (t) => {
-  t.is(describeCopy({ state: 'catching-up', at: 'b', why: 'its copy is catching up' }), 'catching up on b')
+  const copy = { state: 'catching-up', at: 'b', why: 'its copy is catching up' } as const
+  t.is(describeCopy(answerWithCauses('vm.show', { vm: { copy } }).vm.copy), 'catching up on b')
   t.is(describeCopy({ state: 'catching-up', at: 'b', why: 'a timeout' }), 'catching up on b: a timeout')
 })
 

@@ -5,7 +5,7 @@ import type { Known } from '../../../../node/features/monitoring/problems/proble
 import { groupView, jobView } from '../../cli/support.ts'
 import type { FleetSiteView, FleetStatus } from '../../../../node/rpc/operations/rollouts.ts'
 import { madeMesh, type Trouble } from '../../endpoints/status/made-mesh.ts'
-import { withCauses } from '../../../../node/features/older-peers/sentences.ts'
+import { reportWithCauses } from '../../../../node/features/older-peers/received.ts'
 
 const NOW = Date.parse('2026-11-21T12:00:00.000Z')
 
@@ -16,7 +16,7 @@ export function known(trouble: Trouble = {}, change: Partial<Known> = {}): Known
     status,
     sites,
     peers,
-    vms: vms.map(withCauses),
+    ...reportWithCauses({ vms }),
     jobs,
     isEndpointOpen: false,
     ...change,

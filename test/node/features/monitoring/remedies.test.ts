@@ -6,7 +6,7 @@ import type { ProblemView, VmView } from '../../../../node/rpc/views.ts'
 import { ABILITIES, simulated } from '../../../pairs/simulated.ts'
 import { long } from '../../../tier.ts'
 import { known } from './examples.ts'
-import { withCauses } from '../../../../node/features/older-peers/sentences.ts'
+import { reportWithCauses } from '../../../../node/features/older-peers/received.ts'
 import { advise } from '../../../../node/features/monitoring/problems/advice.ts'
 import type { Cause } from '../../../../protocols/causes.ts'
 
@@ -18,7 +18,12 @@ function advised(change: Partial<VmView>, detail?: Partial<Detail>, more?: Parti
   const details = new Map<string, Detail>(
     detail && [[till.id, { spec: { nics: [] }, protect: {}, ...detail }]],
   )
-  const [problem] = problemsOf({ ...well, vms: [withCauses({ ...till, ...change })], details, ...more })
+  const [problem] = problemsOf({
+    ...well,
+    ...reportWithCauses({ vms: [{ ...till, ...change }] }),
+    details,
+    ...more,
+  })
   return problem?.next.slice(1).join(' ').replace(placeOf(till), 'VM') ?? ''
 }
 
