@@ -142,6 +142,11 @@ for (const [lacking, verb] of [
       const cards = `--nic bridge=${ABILITIES.bridges[0]} --nic shop,rate=10Mbit --nic user --forward 8022:22`
       t.like(await type(`vm create till --image guest --host harbour-2 ${cards}`.split(' ')), { code: 0 })
       for (const name of lacking) stage.cluster.host(name).abilities = { ...ABILITIES, bridges: [] }
+      // The other hosts learn of a missing bridge from the next sample of its host.
+      await stage.until('the samples', async () => {
+        const { out } = await type(['vm', 'explain', 'till'])
+        return out.match(/has no bridge/g)?.length === lacking.length
+      })
       await type(['vm', 'restart', 'till', '--kill'])
       await stage.linger()
       const { item } = JSON.parse((await type(['status', '--json'])).out) as {
