@@ -95,10 +95,7 @@ export async function driftOf(
     drift: grouped(found.flat()),
     notes: [
       ...[...troubled].map(([state, all]) => `${state}: ${listed(all.map(({ site }) => site))}`),
-      ...sites
-
-        .filter(hasOutsider)
-        .map(({ site, why }) => `${site}: ${why}`),
+      ...sites.filter(hasOutsider).map(({ site, why }) => `${site}: ${why}`),
     ],
   }
 }
