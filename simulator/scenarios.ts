@@ -2,7 +2,6 @@
 import { leasesMonth } from './leases/month.ts'
 import { leases } from './leases/scenario.ts'
 import type { Scenario } from './scenario.ts'
-import { diskFull } from './scenarios/disk-full.ts'
 import { failover } from './scenarios/failover.ts'
 import { fleets } from './scenarios/fleets.ts'
 import { follow } from './scenarios/follow.ts'
@@ -10,7 +9,6 @@ import { links } from './scenarios/links.ts'
 import { live } from './scenarios/live.ts'
 import { mesh } from './scenarios/mesh.ts'
 import { split } from './scenarios/split.ts'
-import { points } from './scenarios/points.ts'
 import { quiet } from './scenarios/quiet.ts'
 import { recover } from './scenarios/recover.ts'
 import { restore } from './scenarios/restore.ts'
@@ -23,13 +21,11 @@ export const SCENARIOS: readonly Scenario[] = [
   mesh,
   links,
   live,
-  points,
   failover,
   leases,
   leasesMonth,
   recover,
   follow,
-  diskFull,
   restore,
   split,
   addresses,

@@ -11,6 +11,7 @@ import type { World } from '../world.ts'
 import { Applied } from './checkers/applied.ts'
 import { Changes } from './checkers/changes.ts'
 import { Data } from './checkers/data.ts'
+import { Points } from './checkers/points.ts'
 import { Results } from './checkers/results.ts'
 import { Rollouts } from './checkers/rollouts.ts'
 import { Takeovers } from './checkers/takeovers.ts'
@@ -47,6 +48,7 @@ export class Chain {
   readonly findings: Finding[] = []
   readonly #applied: Applied
   readonly #changes: Changes
+  readonly #points: Points
   readonly #results: Results
   readonly #rollouts: Rollouts
   readonly #takeovers: Takeovers
@@ -66,6 +68,7 @@ export class Chain {
     this.data = new Data(this.shops, this.orders, this.flag)
     this.#applied = new Applied(this.shops, this.orders, this.flag)
     this.#changes = new Changes(this.shops, this.orders, this.flag)
+    this.#points = new Points(this.shops, this.orders, this.flag)
     this.#results = new Results(this.shops, this.orders, this.data, this.flag)
     this.#takeovers = new Takeovers(this.shops, this.orders, this.flag)
     this.#rollouts = new Rollouts(this.shops, this.flag)
@@ -101,7 +104,7 @@ export class Chain {
       if (method === 'point.export') writeFileSync((params as { path: string }).path, '')
     this.#changes.succeeded(order)
     const hosts = order.vms.values().flatMap(({ site }) => this.shops.cluster.hostsOf(site))
-    if (hosts.every((host) => this.#isCalm(host, order.typedMs))) this.#results.succeeded(order)
+    if (hosts.every((host) => this.#isCalm(host, order.typedMs))) this.#results.succeeded(order, exchanges)
     if (order.command === 'peer remove') this.#carryAway(order.rest[0] ?? '')
     return ran
   }
@@ -115,7 +118,8 @@ export class Chain {
     const fault = FAULTS[name]
     if (fault === undefined)
       throw new Error(`there is no fault ${name}: use ${Object.keys(FAULTS).join(', ')}`)
-    const hosts = fault.silences === 'site' ? shops.cluster.hostsOf(host.terms.site) : [host]
+    const near = fault.silences === 'site' ? shops.cluster.hostsOf(host.terms.site) : [host]
+    const hosts = fault.isEverywhere === true ? shops.up() : near
     const struck = fault.isHarmless === true ? [] : hosts
     if (!shops.up().includes(host) || [...this.#faults.values()].flat().some((each) => struck.includes(each)))
       return () => {}
@@ -152,10 +156,12 @@ export class Chain {
       this.#look()
       checkTwins(this.shops, this.orders, this.flag)
     }
+    this.#points.check()
     if (nowMs < this.#lookedMs + LOOK_MS) return
     this.#lookedMs = nowMs
     this.#look()
     this.#results.look()
+    this.#points.look()
     this.#rollouts.look()
     this.#takeovers.look((host, sinceMs) => this.#isCalm(host, sinceMs))
     this.coverage.ran(this.shops.guests())

@@ -8,6 +8,7 @@ import { slotted } from '../../node/vm/disk-slots.ts'
 import { isContainer } from '../../node/vm/runtimes.ts'
 import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'
+import { SHORTEST_KEEP_MS } from './checkers/points.ts'
 import { piped } from './script.ts'
 import { FLEET, OFFICE, PLACES, type Shops, type Vm } from './shops.ts'
 import { drawSpec, fleetFile, type Till } from './traits.ts'
@@ -345,4 +346,8 @@ export const ERRANDS: readonly (readonly string[])[] = [
   ],
   ['token create', 'token create --role viewer', 'token create --role admin'],
   ['peer sleep harbour-3', 'peer wake harbour-3'],
+  [
+    'vm create diary --site harbour --image base',
+    `vm protect harbour/diary --every 5s --keep ${SHORTEST_KEEP_MS / 1_000}s --replica ${OFFICE} --rpo 45s`,
+  ],
 ]

@@ -38,6 +38,7 @@ const UNNAMED_MS = 90_000
 const ADVICE_MS = { each: 20_000, all: 120_000 }
 /** The time allowed for a takeover: for the lease to expire, and for the VM and its dependencies to start. */
 const TAKEOVER_MS = 60_000
+const CATCH_UP_MS = 90_000
 const READ_MS = 90_000
 /** One seed in this many ends with the loss of the office site. */
 const THEFTS_EVERY = 6
@@ -63,6 +64,7 @@ export async function ending(chain: Chain): Promise<void> {
   for (const host of shops.dead) await bury(chain, host)
   if (await followAdvice(chain)) await pullPlug(chain)
   await readEverything(chain)
+  await checkCaughtUp(chain)
   chain.end()
   checkStrangers(chain)
   if (chain.findings.length > 0) await recordLists(chain)
@@ -96,6 +98,31 @@ async function slowDown(chain: Chain): Promise<void> {
   await terminals.sleep(CALM_MS)
   const terms = termOf() - firstTerm
   if (terms > SLOW_TERMS_MAX) chain.flag('slow is broken', site, `it has elected ${terms} times`)
+}
+
+/**
+ * Checks that the logs of the mesh and of each site accept a write, and that all hosts then reach the same entry of the
+ * mesh's log. A host on a metered line may lag to save traffic.
+ */
+async function checkCaughtUp(chain: Chain): Promise<void> {
+  const write = async (at: SimHost, line: string): Promise<void> => {
+    const { code, err } = await chain.type(at, `${line} --timeout 1m`)
+    if (code !== 0) chain.flag('log is stuck', at.terms.name, `${line}: ${err}`)
+  }
+  await write(officeOf(chain), 'token create')
+  for (const at of chain.shops.up()) await write(at, `peer label ${at.terms.name} week=over`)
+  const indexOf = ({ node }: SimHost): number | undefined => node?.context.agreement.mesh.appliedIndex
+  const lagging = (): SimHost[] =>
+    chain.shops
+      .up()
+      .filter((host) => host.terms.metered !== true && indexOf(host) !== indexOf(officeOf(chain)))
+  await until(chain, CATCH_UP_MS, () => lagging().length === 0)
+  for (const host of lagging())
+    chain.flag(
+      'log is stuck',
+      host.terms.name,
+      `it is at entry ${indexOf(host)}, and the office at ${indexOf(officeOf(chain))}`,
+    )
 }
 
 /** Writes the output of `status` and of some list commands into the trace of a failed seed. */

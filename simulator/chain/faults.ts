@@ -1,6 +1,6 @@
 /**
- * The faults that the `chain` scenario injects. A fault strikes one host or its whole site, and returns a function that
- * ends the fault.
+ * The faults that the `chain` scenario injects. A fault strikes one host, its site or all hosts, and returns a function
+ * that ends the fault.
  */
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 import type { SimHost } from '../host.ts'
@@ -17,6 +17,8 @@ type Fault = {
    * meanwhile.
    */
   readonly isHarmless?: true
+  /** Whether the fault strikes every running host of the mesh. */
+  readonly isEverywhere?: true
   strike(host: SimHost, shops: Shops): (() => void) | void
 }
 
@@ -91,6 +93,14 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   'clock-1970': { weight: 0.5, isHarmless: true, strike: (host) => host.setDate(0) },
   'clock-2041': { weight: 0.5, isHarmless: true, strike: (host) => host.setDate(Date.UTC(2041, 0)) },
   'disk-full': { weight: 1, strike: (host) => host.fillDisk() },
+  'all-disks-full': {
+    weight: 0.5,
+    isEverywhere: true,
+    strike(_, shops) {
+      const ends = shops.up().map((host) => host.fillDisk())
+      return () => ends.forEach((end) => end())
+    },
+  },
   'read-only': { weight: 1, strike: (host) => host.makeReadOnly() },
   unmounted: {
     weight: 1,

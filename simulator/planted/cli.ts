@@ -5,6 +5,7 @@
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import type { Finding } from '../chain/chain.ts'
 import { type Bug, BUGS, SIMULATIONS } from './planted.ts'
 
 /** The default number of seeds that are tried for each bug. */
@@ -52,6 +53,8 @@ const fails = async (bug: Bug, seed: number): Promise<boolean> =>
   (await run(bug, { firstSeed: seed, seeds: 1, planted: false })).failed !== undefined
 
 type Batch = { readonly firstSeed: number; readonly seeds: number; readonly planted: boolean }
+/** A line that a simulation prints. `chain` explains a failure by `findings`, and the other simulations by `why`. */
+type Report = { seed?: number; ok: boolean; why?: string; findings?: Finding[] }
 type Result = { readonly ran: number; readonly failed: number | undefined; readonly why: string }
 
 /** Runs seeds in order until one fails, in a process of its own, with or without the bug. */
@@ -72,7 +75,9 @@ async function run(bug: Bug, { firstSeed, seeds, planted: isPlanted }: Batch): P
   const closed = new Promise<number | null>((resolve) => child.once('close', resolve))
   let ran = 0
   for await (const line of createInterface(child.stdout)) {
-    const { seed, ok, why = '' } = JSON.parse(line) as { seed?: number; ok: boolean; why?: string }
+    const { seed, ok, findings = [], ...report } = JSON.parse(line) as Report
+    const why =
+      report.why ?? findings.map(({ rule, subject, what }) => `${rule}: ${subject}: ${what}`).join('; ')
     if (seed === undefined) continue
     ran++
     if (ok || !(why.startsWith(isPlanted ? (bug.rule ?? '') : '') || why.includes('ReferenceError'))) continue

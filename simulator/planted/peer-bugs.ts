@@ -78,7 +78,8 @@ export const PEER_BUGS: readonly Bug[] = [
     name: 'enospc-then-space',
     seenIn: 'dqlite #401',
     what: 'a write that failed on a full disk is not repeated when the disk has space',
-    by: 'disk-full',
+    by: 'full-disks',
+    rule: 'log is stuck',
     edits: {
       'node/cluster/raft/log-writer.ts': [
         [`return void $tasks.after(WRITE_AGAIN_MS, () => $try($token, $ops))`, `return`],
@@ -212,6 +213,7 @@ export const PEER_BUGS: readonly Bug[] = [
     seenIn: 'deduplicating stores that count no references',
     what: 'an image is deleted with one point, although a snapshot has it too',
     by: 'points',
+    rule: 'lost point',
     edits: {
       'node/features/points/host/held-points.ts': [
         [
@@ -227,6 +229,7 @@ export const PEER_BUGS: readonly Bug[] = [
     seenIn: 'moves of data that delete the source first',
     what: "a snapshot is deleted at an earlier host before the VM's host has its record on disk",
     by: 'points',
+    rule: 'lost point',
     edits: {
       'node/features/points/host/following.ts': [
         [
@@ -244,6 +247,7 @@ export const PEER_BUGS: readonly Bug[] = [
     seenIn: 'retention by age alone, which deletes the last backup of a machine that is gone',
     what: "a holder's newest point is deleted when its lifetime is over",
     by: 'points',
+    rule: 'lost point',
     edits: {
       'node/features/points/host/expiry.ts': [
         [`holdings.slice(0, -1)`, `holdings.slice(0)`],

@@ -10,6 +10,13 @@ import { LEASE_BUGS } from './lease-bugs.ts'
 import { PEER_BUGS } from './peer-bugs.ts'
 import { RAFT_BUGS } from './raft-bugs.ts'
 
+const chainScript = (name: string): string[] => [
+  'chain',
+  '--no-shrink',
+  '--script',
+  `test/simulations/chain/${name}.txt`,
+]
+
 /**
  * The command line of each simulation that looks for planted bugs. `mesh` runs with 15 hosts, on which its 20 VMs
  * interact more often than on 50.
@@ -17,12 +24,12 @@ import { RAFT_BUGS } from './raft-bugs.ts'
 export const SIMULATIONS = {
   raft: ['raft', '--no-shrink'],
   mesh: ['mesh', '--peers', '15'],
-  'disk-full': ['disk-full'],
+  'full-disks': chainScript('all-disks-full'),
   follow: ['follow'],
   restore: ['restore'],
   split: ['split'],
   live: ['live'],
-  points: ['points'],
+  points: chainScript('points-expire-and-follow'),
   failover: ['failover'],
   fleets: ['fleets'],
   leases: ['leases'],

@@ -2,7 +2,10 @@
  * Checks that a command which exits with 0 has had its effect on guests, disks and backups, and that its snapshots and
  * backups are kept.
  */
+import { compareEpochs } from '../../../protocols/epoch.ts'
+import type { Point } from '../../../protocols/points.ts'
 import type { SimHost } from '../../host.ts'
+import type { Exchange } from '../../terminals.ts'
 import type { Flag, Order, Orders } from '../orders.ts'
 import { PLACES, type Shops, type Vm } from '../shops.ts'
 import { isDrill } from './changes.ts'
@@ -20,6 +23,8 @@ export class Results {
   readonly #before = new Map<Order, Stamp | undefined>()
   /** The recovery points that have to stay, by id. */
   readonly #points = new Map<string, Kept>()
+  /** For each scheduled recovery point's id, a test write that the point must contain. */
+  readonly #contained = new Map<string, Stamp | undefined>()
   readonly #backups = new Map<string, Vm>()
 
   constructor(shops: Shops, orders: Orders, data: Data, flag: Flag) {
@@ -34,26 +39,28 @@ export class Results {
   }
 
   /** Checks the effect of a successful command. Call it only if no fault has disturbed the command. */
-  succeeded(order: Order): void {
+  succeeded(order: Order, exchanges: readonly Exchange[]): void {
     const [id = '', ...more] = order.vms.keys()
     const vm = this.#shops.vms().get(id)
     if (vm === undefined || more.length > 0) return
     const isAlone = this.#orders
       .about(id, order.typedMs)
       .every((other) => other === order || other.endedMs < order.typedMs - STRAGGLING_MS)
-    const fault = isAlone && this.#faultOf(order, vm)
+    const fault = isAlone && this.#faultOf(order, vm, exchanges)
     if (fault !== false) this.#flag('false success', vm.address, `${fault} after ${order.text}`)
   }
 
   /**
-   * Records the snapshots, scheduled recovery points and backups that exist. No retention rule in the `chain` scenario
-   * lets any of them expire within a run.
+   * Records the snapshots, scheduled recovery points and backups that exist, and that no retention rule lets expire
+   * within a run.
    */
   look(): void {
     for (const vm of this.#shops.vms().values())
       for (const { keepMs = Infinity, point, role } of vm.host.node?.context.points.holdings.of(vm.id) ??
         []) {
         this.#data.saved(point)
+        if (point.cause === 'schedule' && !this.#contained.has(point.id))
+          this.#contained.set(point.id, this.#writeBefore(vm, point))
         const isNamed = /^s\d+$/.test(point.snapshot ?? '')
         if (
           role === 'own' &&
@@ -100,7 +107,18 @@ export class Results {
     }
   }
 
-  #faultOf(order: Order, vm: Vm): string | false {
+  /** Returns a test write that the guest made before the recovery point, if the point has only just been made. */
+  #writeBefore(vm: Vm, { atMs, epoch }: Point): Stamp | undefined {
+    const { world } = this.#shops
+    const guest = this.#shops.guestOf(vm)
+    const isFresh = Math.abs(world.clock().wallMs() - atMs) < FRESH_MS
+    if (!isFresh || guest === undefined || compareEpochs(guest.epoch, epoch) !== 0) return undefined
+    let stamp = this.#data.lastOf(vm.id)
+    while (stamp !== undefined && stamp.atMs > world.nowMs - 2 * FRESH_MS) stamp = stamp.after
+    return stamp
+  }
+
+  #faultOf(order: Order, vm: Vm, exchanges: readonly Exchange[]): string | false {
     const { command, flag, rest } = order
     const guest = this.#shops.guestOf(vm)
     switch (command) {
@@ -130,6 +148,12 @@ export class Results {
         )
       case 'vm copy':
         return this.#lacks(this.#shops.vmAt(`${vm.site}/${rest[1]}`), order, order)
+      case 'vm restore': {
+        const request = exchanges.find(({ method }) => method === 'vm.restore')
+        if (guest === undefined || request === undefined) return false
+        const saved = this.#contained.get((request.params as { point: string }).point)
+        return !follows(this.#data.lastOf(vm.id), saved) && `it lacks ${describe(saved)}`
+      }
       case 'vm snapshot restore':
         return this.#lacks(
           vm,
@@ -167,4 +191,6 @@ export class Results {
 
 /** The time for which a command with an unknown outcome is assumed to keep working. */
 const STRAGGLING_MS = 30_000
+/** The age up to which a recovery point counts as just made. */
+const FRESH_MS = 1_000
 const HOUR_MS = 3_600_000
