@@ -52,11 +52,14 @@ const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
     'node/state/site-removal.ts',
   ],
   'node/features/older-peers/': [
+    'node/api/peer-requests.ts',
     'node/cli/session.ts',
     'node/compose.ts',
-    'node/parts/network.ts',
+    'node/parts/guests.ts',
     'node/features/balance/loop.ts',
     'node/features/fleets/views.ts',
+    'node/features/moves/preflight.ts',
+    'node/features/vms/power.ts',
     'node/features/vms/work-completion.ts',
   ],
 }
@@ -138,6 +141,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/cluster/data-folder/open.ts': 'opens and locks the data folder',
   'node/drivers/image-files.ts': 'awaits the files of storage/files',
   'node/cluster/data-folder/init.ts': 'makes a data folder, joins a mesh',
+  'node/features/older-peers/command-requests.ts': 'awaits the answers of the control socket',
   'node/host-shutdown.ts': 'asks systemd, and waits for guests',
   'node/base/systemd.ts': 'runs programs of systemd',
   'node/base/slowness.ts': 'times work, and reads the load of the machine',

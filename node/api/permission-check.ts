@@ -28,7 +28,7 @@ import { offer, OFFERING } from '../toolkit/relations.ts'
 import type { Context } from '../features/context.ts'
 import type { Call } from '../rpc/call.ts'
 import type { RequestName } from '../rpc/operations.ts'
-import type { Gate } from '../rpc/peer-requests.ts'
+import type { Gate } from './peer-requests.ts'
 import type * as gate from './scopes/gate.ts'
 import type { Border } from './signers/border.ts'
 

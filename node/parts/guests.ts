@@ -25,14 +25,11 @@ import {
 import { Moves } from '../features/moves/host/moves.ts'
 import { imagesOfCopy, type Reference } from '../features/images/store/references.ts'
 import type { Budgets } from '../observation/budgets.ts'
+import { extractUserData } from '../features/older-peers/user-data-extraction.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
 import { HostReport, isAheadOfLog } from '../reconcile/host-report.ts'
-import {
-  deleteUnusedUserData,
-  extractUserData,
-  type UserDataDependencies,
-} from '../reconcile/user-data-extraction.ts'
+import { deleteUnusedUserData, type UserDataDependencies } from '../reconcile/user-data.ts'
 import { Vms } from '../reconcile/vms.ts'
 import type { Dependencies as Demands } from '../reconcile/wanted-state.ts'
 import { SingleFlight } from '../base/single-flight.ts'

@@ -12,11 +12,10 @@ import { KnownPeers } from '../cluster/peers/known-peers.ts'
 import { Patience } from '../base/patience.ts'
 import { Removal } from '../cluster/peers/removal.ts'
 import type { Ports } from '../ports.ts'
-import { type Gate, PeerRequests } from '../rpc/peer-requests.ts'
+import { type Gate, PeerRequests } from '../api/peer-requests.ts'
 import { offer, OFFERING } from '../toolkit/relations.ts'
 import { tryToCatchUp } from '../toolkit/logs.ts'
 import type { Context } from '../features/context.ts'
-import { outcomeWithCauses } from '../features/older-peers/received.ts'
 
 type Dependencies = {
   /** Returns the context of operations. The context is created last, and no operation runs before that. */
@@ -70,7 +69,6 @@ export class Network {
       (failure, isForwarded) => agreement().explained(failure, isForwarded),
       this.patience,
     )
-    this.rpc.translate = outcomeWithCauses
     this.rpc.onSent = (peer, method, params) => {
       if (OFFERING.requests.has(method)) offer(deps.context(), peer, params)
     }

@@ -1,6 +1,6 @@
 /**
  * The port for requests to this peer and to other peers, typed by their rows (operations.ts, peer-questions.ts).
- * peer-requests.ts implements it.
+ * node/api/peer-requests.ts implements it.
  *
  * Another peer's answer to a request of peer-questions.ts is validated by its row. The answer to an operation is not,
  * because an older peer leaves out newer fields.

@@ -18,7 +18,7 @@ const VM_LIST: Uses = {
   'node/{vm,endpoints/status/page,rpc/budget-text.ts,drivers/network/rule-text.ts}':
     'flags of a spec, and the texts of columns',
   'node/cli/credentials/key-file.ts': 'the rows of backup',
-  'node/features/older-peers/{received,sentences}.ts': 'the peer may run an older release',
+  'node/features/older-peers/{command-requests,received,sentences}.ts': 'the peer may run an older release',
   protocols: 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
   'storage/{pipe-path,zeros,images/image-reader,files/{import/{byte-stream,pipe-frames},system/{durable,full-writes,holes}}}.ts':

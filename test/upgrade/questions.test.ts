@@ -58,7 +58,7 @@ function bare(schema: unknown): unknown {
 }
 
 const long = process.env['GODWIT_LONG'] === '1' ? test : test.skip
-const file = join(import.meta.dirname, '../../node/rpc/first-release.json')
+const file = join(import.meta.dirname, '../../node/features/older-peers/first-release.json')
 
 long('the questions that peers of the first release take are known', async (t) => {
   t.timeout(900_000)

@@ -7,7 +7,6 @@ import { failed, type Outcome } from '../../../protocols/outcome.ts'
 import type { Answered, ControlClient } from '../../endpoints/control/client.ts'
 import type { Challenge } from '../../rpc/operations/signers.ts'
 import { signed } from './signing-key.ts'
-import type { Request } from '../older-peer.ts'
 
 /** The most signature challenges for one request. `peer remove` from another machine gets five. */
 const CHALLENGES_MAX = 8
@@ -19,7 +18,7 @@ const CHALLENGES_MAX = 8
 export async function askSigned(
   command: Parameters<typeof signed>[0],
   client: ControlClient,
-  { method, params, timeoutMs }: Request,
+  { method, params, timeoutMs }: { method: string; params: object; timeoutMs: number },
   refused: Outcome<Answered>,
 ): Promise<Outcome<Answered>> {
   const challenges: Challenge[] = []

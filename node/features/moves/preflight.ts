@@ -14,19 +14,17 @@
  * capacity. Such a peer would accept a VM with a spec key that it does not know, and never start it, so that move is
  * refused here.
  */
-import { featureName } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { spelled } from '../../../protocols/phrases.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { SITE_UNREACHABLE } from '../../base/reasons.ts'
 import type { SiteVm } from '../../state/site.ts'
+import { unasked } from '../older-peers/missing-checks.ts'
 import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
 import { roomiest } from './host/running-spec.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { levelOfSpec } from '../../vm/spec-levels.ts'
-import { specOf } from '../../vm/stored-spec.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import { followersOf } from './group-moves.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
@@ -124,13 +122,6 @@ function* checkAtHost(context: Context, vm: Moving, to: Target & { host: PeerId 
   if (failure.code !== 'MOVE_REFUSED') refuse(failure)
   const whyCold = `for the hardware that it has until its next start, ${spelled(failure.why)}`
   return { ...answered, whyCold }
-}
-
-function unasked({ agreement }: Context, vm: Moving, to: Target, older: PeerId): Outcome<Target> {
-  const level = levelOfSpec(specOf(vm))
-  if (level === 0) return ok(to)
-  const group = `site/${agreement.mesh.state.sites[to.site]?.name ?? to.site}`
-  return failed({ code: 'FEATURE_OFF', feature: featureName(level), group, lacking: [older] })
 }
 
 const isUnknown = (outcome: Outcome<unknown>): boolean =>

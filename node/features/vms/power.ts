@@ -14,14 +14,14 @@ import { attempt, type Routine, sleep, waitFor } from '../../base/routine.ts'
 import type { Call } from '../../rpc/call.ts'
 import type { VmView } from '../../rpc/views.ts'
 import type { SiteVm } from '../../state/site.ts'
-import { answerOf, answerWith, atHost, SETTLE_MS } from '../../toolkit/forwarding.ts'
+import { atHost, SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { isHostLost, reportedVms, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
 import { poolIn } from '../../vm/pools.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { isSameMachine } from '../../vm/twins.ts'
-import { isHostSilent } from '../../vm/vm-marks.ts'
+import { confirmedAtHost } from '../older-peers/missing-checks.ts'
 import { checkPoolRoom } from './pool-room.ts'
 import { showVm, wantedNow } from './list.ts'
 import { recordWanted, waitUntilReleased } from './without-majority.ts'
@@ -83,18 +83,6 @@ export const VM_POWER = {
   'vm.resume': (context, call) =>
     onGuest(context, call, 'resumed', (vm) => waitFor((done) => context.vms.power.resume(vm, done))),
 } satisfies Handlers
-
-/**
- * Forwards a power command to the VM's host like `atHost`, and checks the answer, because a peer of an older release
- * reports success as soon as it has recorded the command.
- */
-function* confirmedAtHost(context: Context, call: Call<{ name: string }>, wanted: Wanted): Routine<SiteVm> {
-  const vmOrAnswer = yield* answerOf<SiteVm | VmView>(atHost(context, call))
-  if (!('state' in vmOrAnswer)) return vmOrAnswer
-  const { host, hostState, name, site, state } = vmOrAnswer
-  if (!isHostSilent(hostState) && (state === wanted || state === 'moving')) answerWith(vmOrAnswer)
-  refuse({ code: 'DEFERRED', vm: `${site}/${name}`, host: `${site}/${host}`, wanted })
-}
 
 /**
  * Refuses to start a VM whose spec has the key `barred`. This peer catches up first, because the key may just have been

@@ -1,9 +1,9 @@
 /** A request means the same at whichever peer it is typed: its parameters and its answer arrive whole, also past older peers. */
 import test from 'ava'
-import { type Send, toAnyVersion } from '../../../node/rpc/older-peers.ts'
+import { type Send, toAnyVersion } from '../../../node/features/older-peers/forwarded-requests.ts'
 import { OPERATIONS } from '../../../node/rpc/operations.ts'
 import { PEER_QUESTIONS } from '../../../node/rpc/peer-questions.ts'
-import { PeerRequests, type Handler } from '../../../node/rpc/peer-requests.ts'
+import { PeerRequests, type Handler } from '../../../node/api/peer-requests.ts'
 import { omitDefaults } from '../../../node/vm/defaults.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import { ask, ASK, HOPS_MAX } from '../../../protocols/ask/messages.ts'

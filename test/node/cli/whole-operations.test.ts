@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { askWith } from '../../../node/api/scopes/gate.ts'
 import type { Node } from '../../../node/compose.ts'
 import { type Answer, type Given, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
-import type { PeerRequests } from '../../../node/rpc/peer-requests.ts'
+import type { PeerRequests } from '../../../node/api/peer-requests.ts'
 import { failed, must, type Outcome } from '../../../protocols/outcome.ts'
 import { simulated } from '../../pairs/simulated.ts'
 

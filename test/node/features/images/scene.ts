@@ -1,5 +1,5 @@
 /** Peers of one site that hold and delete images, on simulated disks, network and time. */
-import { PeerRequests } from '../../../../node/rpc/peer-requests.ts'
+import { PeerRequests } from '../../../../node/api/peer-requests.ts'
 import { GarbageCollection } from '../../../../node/features/images/store/garbage-collection.ts'
 import { Pins } from '../../../../node/features/images/store/pins.ts'
 import { Pruning } from '../../../../node/features/images/store/pruning.ts'

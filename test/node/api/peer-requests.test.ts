@@ -1,6 +1,6 @@
 /** Questions to a peer of the first release: what it knows is asked as it knows it, and nothing else is sent. */
 import test from 'ava'
-import { PeerRequests } from '../../../node/rpc/peer-requests.ts'
+import { PeerRequests } from '../../../node/api/peer-requests.ts'
 import { answer, ASK, ask, FIRST_ASK } from '../../../protocols/ask/messages.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Transport } from '../../../protocols/transport.ts'

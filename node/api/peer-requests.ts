@@ -11,13 +11,19 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { REQUEST_KEYS_MAX, REQUEST_MS } from '../../protocols/limits.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
-import type { Call } from './call.ts'
-import { firstReleaseTakes } from './first-release.ts'
-import { fromOlder, refusesEmptied, type Send, toAnyVersion } from './older-peers.ts'
-import type { Answer, Asked, RequestName } from './operations.ts'
-import { checkAnswer } from './peer-questions.ts'
-import type { CallOptions, Rpc } from './rpc.ts'
-import { checkQuestion, isQuestion, leanQuestion } from './request-permissions.ts'
+import type { Call } from '../rpc/call.ts'
+import { firstReleaseTakes } from '../features/older-peers/first-release.ts'
+import {
+  fromOlder,
+  refusesEmptied,
+  type Send,
+  toAnyVersion,
+} from '../features/older-peers/forwarded-requests.ts'
+import { outcomeWithCauses } from '../features/older-peers/received.ts'
+import type { Answer, Asked, RequestName } from '../rpc/operations.ts'
+import { checkAnswer } from '../rpc/peer-questions.ts'
+import type { CallOptions, Rpc } from '../rpc/rpc.ts'
+import { checkQuestion, isQuestion, leanQuestion } from '../rpc/request-permissions.ts'
 
 /** Handles a request. `hops` is the number of times that the request has been forwarded. */
 export type Handler = (params: never, done: Done<unknown>, hops: number) => void
@@ -43,8 +49,6 @@ export class PeerRequests implements Rpc {
   readonly #first = new Set<PeerId>()
   /** A hook that is called for each request to another peer. */
   onSent: (peer: PeerId, method: string, params: unknown) => void = () => {}
-  /** A hook that adds to another peer's answer what an older release leaves out. */
-  translate: (method: string, outcome: Outcome<unknown>) => Outcome<unknown> = (_, outcome) => outcome
 
   /**
    * `explain` adds what this peer knows about the cause of a failure. `patient` sends the requests that wait beyond
@@ -140,7 +144,7 @@ export class PeerRequests implements Rpc {
     const short = leanQuestion(method, params)
     const frame = ask.encode({ method, params: JSON.stringify(short), hops: hops + 1 })
     const told: Done<Uint8Array> = (outcome) =>
-      done(this.translate(method, outcome.ok ? decodeAnswer(outcome.value) : outcome))
+      done(outcomeWithCauses(method, outcome.ok ? decodeAnswer(outcome.value) : outcome))
     const askFirst = (): void => {
       const what = `${method} with these options on ${peer}, which runs an older godwit,`
       if (firstReleaseTakes(method, short)) requester.request(peer, FIRST_ASK, frame, timeoutMs, told)

@@ -1,8 +1,8 @@
 import test from 'ava'
-import { askOlder } from '../../../node/cli/older-peer.ts'
-import type { ControlClient } from '../../../node/endpoints/control/client.ts'
-import type { Failure } from '../../../protocols/errors.ts'
-import { failed } from '../../../protocols/outcome.ts'
+import { askOlder } from '../../../../node/features/older-peers/command-requests.ts'
+import type { ControlClient } from '../../../../node/endpoints/control/client.ts'
+import type { Failure } from '../../../../protocols/errors.ts'
+import { failed } from '../../../../protocols/outcome.ts'
 
 const unknownKey: Failure = { code: 'USAGE', why: 'image.import: unrecognized key: "replace"' }
 

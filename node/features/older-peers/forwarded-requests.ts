@@ -5,11 +5,11 @@
  * address and its forwarded ports. Changes with a map are therefore sent with the option `intact`, which such a peer
  * refuses. They then go straight to the leader of its site, which forwards nothing.
  */
-import { HOPS_MAX } from '../../protocols/ask/messages.ts'
-import type { Failure } from '../../protocols/errors.ts'
-import type { PeerId } from '../../protocols/ids.ts'
-import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
-import type { HealthView } from './views.ts'
+import { HOPS_MAX } from '../../../protocols/ask/messages.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { type Done, failed, type Outcome } from '../../../protocols/outcome.ts'
+import type { HealthView } from '../../rpc/views.ts'
 
 /** Sends a request to a peer. `hops` is the number of times that the request has been forwarded. */
 export type Send = (peer: PeerId, method: string, params: unknown, done: Done<unknown>, hops: number) => void
