@@ -120,7 +120,7 @@ export function startDownload(
     dividesWork: true,
     lastDataMs: nowMs,
     slowestMs: 0,
-    meter: startMeter(image.bytes, nowMs),
+    meter: startMeter(image.bytes),
   }
   for (const index of needed) {
     download.state[index] = NEEDED

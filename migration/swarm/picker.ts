@@ -45,7 +45,6 @@ import {
   updateChunk,
   WRITING,
 } from './download-state.ts'
-import { measure } from './progress.ts'
 import {
   type Request,
   addRequest,
@@ -333,7 +332,6 @@ function noteArrivingData(download: DownloadState, receivingFrom: ReadonlySet<Pe
 
 /** Marks silent sources as late, and makes their chunks available to other sources. */
 function checkTimeouts(download: DownloadState, nowMs: number, effects: Effect[]): void {
-  measure(download.meter, nowMs)
   // Chunks of which only the missing blocks are fetched get a longer timeout. They take longer to start than whole
   // chunks, and block-fetch.ts has a timeout of its own.
   const minMs = download.remoteFrames === 0 ? FIRST_CHUNK_MS : WRITTEN_OFF_MS

@@ -13,8 +13,6 @@ export type Progress = {
   /** The bytes sent and received on all channels of this download, including manifests. */
   readonly wireBytes: number
   readonly sources: number
-  readonly bytesPerSecond: number
-  readonly etaMs: number | undefined
 }
 
 export type Report = {
@@ -51,16 +49,9 @@ export type Meter = {
   receivedBytes: number
   frames: number
   duplicateBytes: number
-  /** The rate at which uncompressed content arrives, smoothed over a few seconds. */
-  bytesPerSecond: number
-  readonly startedMs: number
-  measuredMs: number
-  measuredBytes: number
 }
 
-const MEASURE_MS = 500
-
-export const startMeter = (totalBytes: number, nowMs: number): Meter => ({
+export const startMeter = (totalBytes: number): Meter => ({
   totalBytes,
   dedupBytes: 0,
   fetchedBytes: 0,
@@ -68,20 +59,7 @@ export const startMeter = (totalBytes: number, nowMs: number): Meter => ({
   receivedBytes: 0,
   frames: 0,
   duplicateBytes: 0,
-  bytesPerSecond: 0,
-  startedMs: nowMs,
-  measuredMs: nowMs,
-  measuredBytes: 0,
 })
-
-export function measure(meter: Meter, nowMs: number): void {
-  const ms = nowMs - meter.measuredMs
-  if (ms < MEASURE_MS) return
-  const now = ((meter.fetchedBytes - meter.measuredBytes) * 1000) / ms
-  meter.bytesPerSecond = meter.bytesPerSecond === 0 ? now : meter.bytesPerSecond * 0.75 + now * 0.25
-  meter.measuredMs = nowMs
-  meter.measuredBytes = meter.fetchedBytes
-}
 
 /**
  * The fields of `Progress` that come from the download's byte counters (`Meter`). The remaining fields come from the
@@ -90,14 +68,12 @@ export function measure(meter: Meter, nowMs: number): void {
 type Metered = Omit<Progress, 'wireBytes' | 'sources'>
 
 export function progressOf(meter: Meter): Metered {
-  const { totalBytes, dedupBytes, fetchedBytes, compressedBytes, bytesPerSecond } = meter
+  const { totalBytes, dedupBytes, fetchedBytes, compressedBytes } = meter
   const left = dedupBytes - fetchedBytes
   return {
     doneBytes: totalBytes - left,
     totalBytes,
     dedupBytes,
     compressedBytes,
-    bytesPerSecond,
-    etaMs: left === 0 ? 0 : bytesPerSecond > 0 ? (left * 1000) / bytesPerSecond : undefined,
   }
 }

@@ -48,7 +48,6 @@ test('progress never decreases', (t) => {
     for (const figure of figures) t.true(now[figure] >= before[figure], figure)
     return now
   })
-  t.true(fetched.progress.some(({ etaMs, bytesPerSecond }) => bytesPerSecond > 1e6 && (etaMs ?? 0) > 500))
 })
 
 test('does not fetch chunks that another image has', (t) => {
