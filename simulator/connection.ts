@@ -78,10 +78,6 @@ export class Connection {
     this.#back = direction(listener, dialler, wire.world.nowMs)
   }
 
-  get up(): boolean {
-    return this.#up
-  }
-
   other(end: End): End {
     return end === this.dialler ? this.listener : this.dialler
   }

@@ -2,7 +2,6 @@
  * Operators at the CLI of simulated peers. They import images, create, stop, start and move VMs, and record the
  * answers. An answer that leaves the outcome open (a timeout, a lost peer) counts neither as done nor as refused.
  */
-import type { Answer, Method } from '../node/rpc/operations.ts'
 import type { Failure } from '../protocols/errors.ts'
 import type { Outcome } from '../protocols/outcome.ts'
 import type { Cluster } from './cluster.ts'
@@ -282,18 +281,6 @@ export class Operators {
   #retry(run: () => void): void {
     this.#cluster.world.after(POLL_MS, run)
   }
-}
-
-/** Types a command at any peer that runs. Calls `then` only after a success. */
-export function askAny<M extends Method>(
-  { cluster, dice }: { readonly cluster: Cluster; readonly dice: Random },
-  method: M,
-  params: object,
-  then?: (answer: Answer<M>) => void,
-): void {
-  const up = cluster.hosts.filter(({ running }) => running)
-  if (up.length > 0)
-    cluster.type(dice.pick(up), method, params, (outcome) => outcome.ok && then?.(outcome.value))
 }
 
 /** Reports whether a start or stop was acknowledged, unless its outcome leaves that open. */

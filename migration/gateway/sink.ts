@@ -17,7 +17,6 @@ import { writeAt } from '../../storage/files/system/full-writes.ts'
 export type Sink = {
   readonly kind: 'store' | 'file'
   readonly bytes: number
-  readonly chunks: number
   /** Size of the content that the chunk store did not have. */
   readonly newBytes: number
   isHere(index: number): boolean
@@ -54,7 +53,6 @@ export async function openStoreSink(folder: string, bytes: number, calls: Thread
   return {
     kind: 'store',
     bytes,
-    chunks: ledger.chunks,
     get newBytes() {
       return newBytes
     },
@@ -124,7 +122,6 @@ export async function openFileSink(folder: string, bytes: number): Promise<Sink>
   return {
     kind: 'file',
     bytes,
-    chunks: ledger.chunks,
     newBytes: 0,
     isHere: (index) => ledger.isHere(index),
     hashes: () => ledger.hashes(),

@@ -60,10 +60,6 @@ export class MessageStream {
     this.#stream?.abort(new Error(why))
   }
 
-  get queued(): number {
-    return this.#waiting.length
-  }
-
   async #open(dial: boolean): Promise<void> {
     this.#opening = true
     try {

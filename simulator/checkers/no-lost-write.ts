@@ -45,12 +45,6 @@ export class NoLostWrite<S> {
     }
   }
 
-  /** Returns the number of subjects (the items that simulated clients write to) with an acknowledged write. */
-  count(): number {
-    return [...this.#subjects.values()].filter((attempts) => attempts.some((each) => each.acknowledged))
-      .length
-  }
-
   /** @throws Violation when a member's state of `group` shows none of the writes that may be the last. */
   check(group: string, member: string, state: S): void {
     for (const attempts of this.#subjects.values()) {

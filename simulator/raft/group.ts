@@ -2,7 +2,6 @@
 import { genesis } from '../../protocols/raft/genesis.ts'
 import { memberOf, type MemberId, peerOf } from '../../protocols/raft/member.ts'
 import { describe, message as codec, type Message } from '../../protocols/raft/messages.ts'
-import { membersOf } from '../../protocols/raft/configuration.ts'
 import { Checks } from './checkers/checks.ts'
 import { FeatureChecks } from './checkers/features.ts'
 import type { Checker } from './checkers/checker.ts'
@@ -132,15 +131,6 @@ export class Group {
   /** Returns the members that still have their log, whether or not they are in the configuration. */
   alive(): Member[] {
     return this.#all.filter(({ gone }) => !gone)
-  }
-
-  isMember(member: Member): boolean {
-    const [leader] = this.leaders()
-    return leader !== undefined && membersOf(leader.raft.configuration).includes(member.id)
-  }
-
-  get nowUs(): number {
-    return this.#world.timeline.nowUs
   }
 
   after(member: Member, delayUs: number, run: () => void): void {

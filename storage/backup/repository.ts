@@ -145,8 +145,8 @@ export async function openRepository(objects: Objects, key: string | undefined):
   throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: key !== undefined })
 }
 
-export const noRepository = (place: string, next?: string): GodwitError =>
-  unusable(place, `it has no backups${isFolder(place) ? '; is its disk mounted?' : ''}`, next)
+export const noRepository = (place: string): GodwitError =>
+  unusable(place, `it has no backups${isFolder(place) ? '; is its disk mounted?' : ''}`)
 
 const sealerOf = (key: string | undefined): Sealer => (key === undefined ? PLAIN : encrypting(key))
 

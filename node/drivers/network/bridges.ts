@@ -52,11 +52,8 @@ export async function allowBridges(
 }
 
 /** Returns the bridges that guests may not join, or an empty list if this user cannot read bridge.conf. */
-export async function deniedBridges(
-  bridges: readonly string[],
-  file: string = BRIDGE_CONF,
-): Promise<string[]> {
-  const text = await ruleTextOf(file)
+export async function deniedBridges(bridges: readonly string[]): Promise<string[]> {
+  const text = await ruleTextOf(BRIDGE_CONF)
   return text === undefined ? [] : bridges.filter((bridge) => !isAllowed(text, bridge))
 }
 

@@ -18,17 +18,15 @@ export class Namespace {
   /** The pid of the process that holds the namespace, for `ip link set DEVICE netns PID`. */
   readonly pid: number
   readonly #holder: ProcessId
-  readonly #file: string
 
-  private constructor(file: string, holder: ProcessId) {
+  private constructor(holder: ProcessId) {
     this.pid = holder.pid
     this.#holder = holder
-    this.#file = file
   }
 
   static async find(file: string): Promise<Namespace | undefined> {
     const holder = await findDaemon(file)
-    return holder && new Namespace(file, holder)
+    return holder && new Namespace(holder)
   }
 
   /** Finds the namespace, or creates one that has only its loopback device. */
@@ -42,7 +40,7 @@ export class Namespace {
       if (!(await isAlive(holder))) throw setupFailure('unshare', 'only root can make a network namespace')
       return readlinkSync(`/proc/${holder.pid}/ns/net`) !== readlinkSync('/proc/self/ns/net')
     })
-    const made = new Namespace(file, holder)
+    const made = new Namespace(holder)
     await made.batch('ip', ['link set lo up'])
     return made
   }
@@ -97,14 +95,6 @@ export class Namespace {
     const child = spawn(pathOf('setpriv'), words, { env: ENVIRONMENT })
     child.on('error', () => {}).stdin.on('error', () => {})
     return child
-  }
-
-  /**
-   * Stops the process that keeps the namespace alive. The namespace and its devices disappear only with the last
-   * process inside, so the caller must stop the other processes too.
-   */
-  remove(): Promise<void> {
-    return stopDaemon(this.#file)
   }
 }
 
