@@ -48,7 +48,8 @@ export function whyUnsigned(
   return verify(null, signedBytes(purpose, value), key, Buffer.from(proof, 'base64')) ? undefined : 'altered'
 }
 
-const withSortedKeys = (_: string, value: unknown): unknown =>
+/** A replacer for `JSON.stringify` that makes the text independent of the order of keys. */
+export const withSortedKeys = (_: string, value: unknown): unknown =>
   typeof value === 'object' && value !== null && !Array.isArray(value)
     ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
     : value

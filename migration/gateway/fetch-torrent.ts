@@ -15,6 +15,7 @@ import {
   TORRENT_METADATA_MS,
 } from '../../protocols/limits.ts'
 import { Assembly, chunksOf, type FilePosition, piecesOf } from '../torrent/assembly.ts'
+import type { FetchFigures } from '../torrent/gateway.ts'
 import type { Magnet } from '../torrent/magnet.ts'
 import { chooseFile, type Metainfo, parseMetainfo, pieceCount } from '../torrent/metainfo.ts'
 import { nextChunks } from '../torrent/chunk-window.ts'
@@ -40,15 +41,7 @@ export type TorrentRequest = IntakeTerms & {
   readonly folder: string
 }
 
-export type Figures = {
-  readonly phase: string
-  readonly doneBytes: number
-  readonly totalBytes: number
-  readonly wireBytes: number
-  readonly sources: number
-}
-
-export type Report = (figures: Figures) => void
+export type Report = (figures: FetchFigures) => void
 
 /**
  * The interval at which the download window advances. DIAL_MS is the interval at which the peers that the operator

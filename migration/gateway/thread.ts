@@ -12,10 +12,11 @@ import { openPipe } from '../../storage/files/import/pipe-source.ts'
 import { unpackSync } from '../../storage/images/chunk-content.ts'
 import { chunkCount, chunkLength } from '../../storage/images/manifest.ts'
 import { shownPath } from '../../storage/pipe-path.ts'
+import type { FetchFigures } from '../torrent/gateway.ts'
 import { parseMagnet } from '../torrent/magnet.ts'
 import { SHA1_BYTES } from '../torrent/metainfo.ts'
 import { sourceKind } from '../torrent/source.ts'
-import { type Figures, fetchTorrent, type TorrentRequest } from './fetch-torrent.ts'
+import { fetchTorrent, type TorrentRequest } from './fetch-torrent.ts'
 import { fetchUrl } from './fetch-url.ts'
 import type { FetchedFile } from './intake.ts'
 import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
@@ -53,7 +54,7 @@ const calls: ThreadCalls = serve({
 })
 const seeder = new TorrentSeeder(calls)
 
-const report = (figures: Figures): void => void calls.call('progress', figures).catch(() => {})
+const report = (figures: FetchFigures): void => void calls.call('progress', figures).catch(() => {})
 
 async function fetchAny(request: Fetch): Promise<FetchedFile> {
   const { source } = request

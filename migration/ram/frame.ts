@@ -8,6 +8,7 @@
  * signed distance of the run's first slot or block from the end of the previous run of that kind.
  */
 import { constants, zstdCompressSync, zstdDecompressSync, type ZstdOptions } from 'node:zlib'
+import { u32 } from '../../protocols/big-endian.ts'
 import { free } from '../../protocols/buffers.ts'
 import { invalidFrame } from './invalid-frame.ts'
 import { NumberReader, NumberWriter } from './numbers.ts'
@@ -86,12 +87,6 @@ export function joinFrame(laid: Uint8Array, packed: Uint8Array): Uint8Array {
   free(laid)
   free(packed)
   return frame
-}
-
-function u32(value: number): Buffer {
-  const bytes = Buffer.alloc(4)
-  bytes.writeUInt32BE(value)
-  return bytes
 }
 
 /**

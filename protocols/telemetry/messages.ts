@@ -169,6 +169,18 @@ const failedChecks = looseList(failedCheck, HOST_CHECKS_MAX)
 /** A recent crash of a peer, or a bug that has repeated. */
 const bug = record({ kind: known('crash', 'repeated'), why: clipped(200), atMs: counter })
 
+/** The faults that a host reports in its sample, and that its site's digest repeats. */
+const hostFaults = {
+  routerFault: optional(routerFault),
+  unknownDisksFolder: optional(unknownDisksFolder),
+  writeFault: optional(writeFault),
+  poolFault: optional(poolFault),
+  unmountedPool: optional(unmountedPool),
+  damage: optional(damage),
+  failedChecks: optional(failedChecks),
+  bug: optional(bug),
+}
+
 /** Measurements of a host. */
 const measured = {
   cpus: integer(0, 65_536),
@@ -325,14 +337,7 @@ export const sample = codec(
      * run.
      */
     lacksKvm: optional(boolean),
-    routerFault: optional(routerFault),
-    unknownDisksFolder: optional(unknownDisksFolder),
-    writeFault: optional(writeFault),
-    poolFault: optional(poolFault),
-    unmountedPool: optional(unmountedPool),
-    damage: optional(damage),
-    failedChecks: optional(failedChecks),
-    bug: optional(bug),
+    ...hostFaults,
     ...measured,
     links: optional(links),
     diskTrend: optional(diskTrend),
@@ -390,14 +395,7 @@ const digestedHost = record({
   diskTotalBytes: optional(counter),
   diskTrend: optional(diskTrend),
   lacksKvm: optional(boolean),
-  routerFault: optional(routerFault),
-  unknownDisksFolder: optional(unknownDisksFolder),
-  writeFault: optional(writeFault),
-  poolFault: optional(poolFault),
-  unmountedPool: optional(unmountedPool),
-  damage: optional(damage),
-  failedChecks: optional(failedChecks),
-  bug: optional(bug),
+  ...hostFaults,
 })
 
 const digestContent = {

@@ -38,11 +38,7 @@ export function describePlan({ notes, plan }: Pick<ReadPlan, 'notes' | 'plan'>):
 /** Returns one line of text for each group of identical sites, or for each area if there are too many such groups. */
 function sitesOf(sites: readonly PlannedSite[]): string[] {
   const grouped = (keyOf: (site: PlannedSite) => unknown): PlannedSite[][] => {
-    const groups = new Map<string, PlannedSite[]>()
-    for (const site of sites) {
-      const key = JSON.stringify(keyOf(site))
-      groups.set(key, [...(groups.get(key) ?? []), site])
-    }
+    const groups = Map.groupBy(sites, (site) => JSON.stringify(keyOf(site)))
     return [...groups.values()]
   }
   const alike = grouped((site) => ({ ...site, name: '', witness: undefined, metered: undefined }))

@@ -9,6 +9,7 @@ import { closeSync, openSync, readSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, stat, statfs, utimes, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { crc32 } from 'node:zlib'
+import { u32 } from '../../protocols/big-endian.ts'
 import { PARTIAL } from '../files/system/durable.ts'
 import type { Table } from './blob-table.ts'
 
@@ -69,8 +70,7 @@ export class IndexFiles {
   async #write(path: string, content: Buffer): Promise<IndexContent> {
     const { bavail, bsize } = await statfs(this.#folder)
     if (bavail * bsize < FREE_BYTES_MIN) return inMemory(content)
-    const sum = Buffer.alloc(4)
-    sum.writeUInt32BE(crc32(content))
+    const sum = u32(crc32(content))
     await writeFile(path + PARTIAL, [content, sum], { mode: 0o600 })
     await rename(path + PARTIAL, path)
     return inFile(path, content)

@@ -2,6 +2,7 @@
  * Reads and writes blobs in packs. Each pack begins with the table of its blobs. pack-index.ts finds the pack that
  * holds a blob.
  */
+import { u32 } from '../../protocols/big-endian.ts'
 import { type Blob, IS_PATCH, type Pack } from './blob-table.ts'
 import { damaged, mapAtOnce, type Range } from './objects.ts'
 import type { Index } from './pack-index.ts'
@@ -157,10 +158,4 @@ export class Packer {
     }
     this.written.push(pack)
   }
-}
-
-function u32(value: number): Buffer {
-  const bytes = Buffer.alloc(4)
-  bytes.writeUInt32BE(value)
-  return bytes
 }

@@ -6,6 +6,7 @@
  *   u32 CRC-32 of all that | 6 bytes for each block | u32 CRC-32 of what follows | the sketch (sketch.ts)
  */
 import { crc32 } from 'node:zlib'
+import { u32 } from '../../protocols/big-endian.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import { BLOCK_LIST_BLOCKS_MAX } from '../../protocols/limits.ts'
@@ -64,8 +65,7 @@ export function decodeListHead(encoded: Uint8Array): ListHead {
 
 export function encodeListTail(sketch: Sketch): Uint8Array {
   const encoded = encodeSketch(sketch)
-  const sum = Buffer.alloc(4)
-  sum.writeUInt32BE(crc32(encoded))
+  const sum = u32(crc32(encoded))
   return Buffer.concat([sum, encoded])
 }
 

@@ -8,6 +8,7 @@
  * Contexts that the server lacks are missing in the result; the caller decides whether it needs them. Every answer is
  * checked against its request. An option gets at most ANSWERS_MAX answers of ANSWER_BYTES_MAX.
  */
+import { u16, u32 } from '../../protocols/big-endian.ts'
 import { IMAGE_BYTES_MAX } from '../../protocols/limits.ts'
 import {
   counted,
@@ -24,8 +25,6 @@ import {
   type Parser,
   REPLY,
   REPLY_ERROR,
-  u16,
-  u32,
 } from './wire.ts'
 
 export type ExportTerms = {

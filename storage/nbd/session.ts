@@ -7,6 +7,7 @@
  *
  * Whatever else a client sends ends the connection with an `nbdFault`.
  */
+import { u16, u32, u64 } from '../../protocols/big-endian.ts'
 import {
   COMMAND,
   FLAG_FIXED_NEWSTYLE,
@@ -22,9 +23,6 @@ import {
   REPLY_UNSUPPORTED,
   REQUEST_MAGIC,
   SIMPLE_REPLY_MAGIC,
-  u16,
-  u32,
-  u64,
 } from './wire.ts'
 
 export type ReadRequest = { readonly cookie: bigint; readonly position: number; readonly length: number }

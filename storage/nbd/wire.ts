@@ -2,6 +2,7 @@
  * Numbers and frames of the NBD protocol, as far as Godwit needs them (github.com/NetworkBlockDevice/nbd,
  * doc/proto.md; with its names). All integers are big-endian.
  */
+import { u32 } from '../../protocols/big-endian.ts'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 
 /** Returns the error for a protocol violation or a refused request. `at` names the export to the operator. */
@@ -54,24 +55,6 @@ export function optionFrame(option: number, data: Uint8Array): Buffer {
 export function counted(text: string): Buffer {
   const bytes = Buffer.from(text, 'utf8')
   return Buffer.concat([u32(bytes.length), bytes])
-}
-
-export function u16(value: number): Buffer {
-  const bytes = Buffer.alloc(2)
-  bytes.writeUInt16BE(value)
-  return bytes
-}
-
-export function u32(value: number): Buffer {
-  const bytes = Buffer.alloc(4)
-  bytes.writeUInt32BE(value)
-  return bytes
-}
-
-export function u64(value: bigint | number): Buffer {
-  const bytes = Buffer.alloc(8)
-  bytes.writeBigUInt64BE(BigInt(value))
-  return bytes
 }
 
 // Transmission ----------------------------------------------------------------------------------------------------

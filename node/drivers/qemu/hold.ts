@@ -16,10 +16,10 @@ import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import type { Writable } from 'node:stream'
-import { z } from 'zod'
 import { describeFailure, failureOf } from '../../../protocols/errors.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { Stage, Taken } from '../moment.ts'
+import { hasAgent } from './agent-port.ts'
 import type { Turn } from './disks/captures/capture-turns.ts'
 import { qemuFailure, wrongState } from '../common/failures.ts'
 import type { GuestAgent } from './guest-agent.ts'
@@ -139,17 +139,6 @@ async function whileFrozen(agent: Agent, order: Order, fix: () => Promise<void>)
   if (isFrozen && whyNotFrozen === undefined) return { isFrozen }
   return { whyNotFrozen: whyNotFrozen ?? 'its agent has kept no file system frozen' }
 }
-
-const chardevsSchema = z.array(z.object({ label: z.string(), 'frontend-open': z.boolean() }))
-
-/**
- * Returns whether a program in the guest has opened the agent's port. This avoids the timeout of a request to an agent
- * that is not running.
- */
-export const hasAgent = async (qmp: Qmp): Promise<boolean> =>
-  chardevsSchema
-    .parse(await qmp.execute('query-chardev'))
-    .some((each) => each.label === 'agent0' && each['frontend-open'])
 
 const isUndone = async (order: Order): Promise<boolean> =>
   !(await isMarked(order, 'frozen')) && !(await isMarked(order, 'stopped'))

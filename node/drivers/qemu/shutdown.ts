@@ -3,7 +3,7 @@
  * because a desktop may answer the button with a dialog, or by going to sleep.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { z } from 'zod'
+import { hasAgent } from './agent-port.ts'
 import type { GuestAgent } from './guest-agent.ts'
 import { isAlive, type ProcessId } from '../../base/processes.ts'
 import type { Qmp } from './qmp.ts'
@@ -58,12 +58,4 @@ export async function shutDown(
     await sleep(POLL_MS)
   }
   return true
-}
-
-const channelsSchema = z.array(z.object({ label: z.string(), 'frontend-open': z.boolean() }))
-
-/** Whether a program of the guest has opened the agent's channel (layouts/two.ts). */
-async function hasAgent(qmp: Pick<Qmp, 'execute'> | undefined): Promise<boolean> {
-  const channels = channelsSchema.parse((await qmp?.execute('query-chardev')) ?? [])
-  return channels.some((channel) => channel.label === 'agent0' && channel['frontend-open'])
 }

@@ -36,6 +36,7 @@ import type { Extent, ImageFormat, ImageReader, ImageSource } from '../../images
 import { holdsContainer, isSquashfs } from '../../images/container-archives.ts'
 import type { ContainerImage } from '../../images/container-settings.ts'
 import { isRegistry } from '../../images/container-source.ts'
+import { invalidImage } from '../../images/manifest.ts'
 import type { ConversionTerms } from '../containers/convert.ts'
 import { ByteStream, type Parts } from './byte-stream.ts'
 import { checksumOf } from './checksum.ts'
@@ -99,7 +100,7 @@ export async function claim(
     const found = await stat(path)
     if (found.isBlockDevice() && terms.container === undefined) return claimDevice(path, format, opening)
     if (!found.isFile())
-      throw invalid(
+      throw invalidImage(
         label,
         found.isFIFO()
           ? 'it is a pipe: godwit image import NAME - < FILE'
@@ -403,7 +404,7 @@ class Opening {
   }
 
   #invalid(why: string): GodwitError {
-    return invalid(this.#label, why)
+    return invalidImage(this.#label, why)
   }
 }
 
@@ -460,9 +461,9 @@ function exportOf(uri: string, format: ImageFormat | 'auto'): ImageSource {
     !socketPath.startsWith('/') ||
     name === undefined
   )
-    throw invalid(uri, 'an NBD export is named nbd+unix:///NAME?socket=/PATH')
+    throw invalidImage(uri, 'an NBD export is named nbd+unix:///NAME?socket=/PATH')
   if (format !== 'auto' && format !== 'raw')
-    throw invalid(uri, 'an NBD export is raw: its server reads the format')
+    throw invalidImage(uri, 'an NBD export is raw: its server reads the format')
   return { kind: 'export', uri, socketPath, name }
 }
 
@@ -480,17 +481,14 @@ async function claimDevice(
   { closers }: Opening,
 ): Promise<ImageSource> {
   // The format of a block device is never probed, because a guest may have written its first bytes.
-  if (format !== 'auto' && format !== 'raw') throw invalid(path, 'a block device is read as raw')
+  if (format !== 'auto' && format !== 'raw') throw invalidImage(path, 'a block device is read as raw')
   try {
     const held = await open(path, constants.O_RDONLY | constants.O_EXCL)
     closers.push(() => held.close())
     return { kind: 'device', path }
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EBUSY')
-      throw invalid(path, 'it is in use: mounted, or part of something that is')
+      throw invalidImage(path, 'it is in use: mounted, or part of something that is')
     throw error
   }
 }
-
-const invalid = (path: string, why: string): GodwitError =>
-  new GodwitError({ code: 'IMAGE_INVALID', path, why })

@@ -29,6 +29,7 @@ import {
   chunkLength,
   dataBytesOf,
   HASH_BYTES,
+  invalidImage,
   type Manifest,
   nextContent,
   readableChunkAt,
@@ -102,7 +103,7 @@ export async function importImage(
       try {
         const { bytes } = opened
         if (bytes < 1 || bytes > IMAGE_BYTES_MAX)
-          throw invalid(label, `its disk has ${bytes} bytes, not 1..${IMAGE_BYTES_MAX}`)
+          throw invalidImage(label, `its disk has ${bytes} bytes, not 1..${IMAGE_BYTES_MAX}`)
         const disk = { bytes, chunkBytes }
         const toRead = await chunksIn(opened.extents, disk, options)
         // The total is reported before the first write. So an import onto a disk that is too full even for that write
@@ -317,6 +318,3 @@ async function ingestChunks(
   const manifest = await toPromise<Manifest>((done) => disk.draft.finish(done))
   return { manifest, dataBytes: dataBytesOf(manifest), newBytes }
 }
-
-const invalid = (path: string, why: string): GodwitError =>
-  new GodwitError({ code: 'IMAGE_INVALID', path, why })

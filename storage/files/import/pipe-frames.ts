@@ -6,21 +6,16 @@
  *
  * If the last frame is missing, the sender was stopped.
  */
+import { u32 } from '../../../protocols/big-endian.ts'
 import { ByteStream, type Parts } from './byte-stream.ts'
 
 export async function* framed(parts: Parts): Parts {
   for await (const part of parts) {
     if (part.length === 0) continue
-    yield headOf(part.length)
+    yield u32(part.length)
     yield part
   }
-  yield headOf(0)
-}
-
-function headOf(length: number): Uint8Array {
-  const head = Buffer.alloc(4)
-  head.writeUInt32BE(length)
-  return head
+  yield u32(0)
 }
 
 /**

@@ -34,6 +34,7 @@ import {
   ZERO_PART,
 } from '../../images/merkle.ts'
 import type { Runs } from '../../images/runs.ts'
+import { readFully } from '../system/bad-sectors.ts'
 import { fileFailure } from '../system/durable.ts'
 import type { PageCache } from './page-cache.ts'
 
@@ -107,13 +108,8 @@ export async function readAt(
   position: number,
   buffer: Buffer = Buffer.alloc(length),
 ): Promise<Buffer> {
-  let at = 0
-  while (at < length) {
-    const { bytesRead } = await file.read(buffer, at, length - at, position + at)
-    if (bytesRead === 0) break
-    at += bytesRead
-  }
-  return buffer.subarray(0, at)
+  const bytesRead = await readFully(file, position, buffer.subarray(0, length))
+  return buffer.subarray(0, bytesRead)
 }
 
 /** Reads the pages of one manifest, without verifying them. */
