@@ -139,8 +139,10 @@ function checkCompanions(session: Session): void {
   if (given('replaces') && (given('limited') || given('trusted'))) usage('a spare has the rights of its site')
 }
 
-const expiryOf = (text: string): number =>
-  parseDuration(text) ?? usage(`--expiry ${text}: write a duration: 10m, 3h, 90d`)
+function expiryOf(text: string): number {
+  const ms = parseDuration(text) ?? usage(`--expiry ${text}: write a duration: 10m, 3h, 90d`)
+  return ms >= 1_000 ? ms : usage(`--expiry ${text}: a token lasts at least 1s`)
+}
 
 async function createForPeer(session: Session): Promise<number> {
   if (session.text('name') !== undefined) usage('--name is for tokens of viewers: add --role viewer')

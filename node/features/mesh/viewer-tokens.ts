@@ -4,9 +4,11 @@
  * log, so it learns of a revocation only when it reconnects.
  */
 import { timingSafeEqual } from 'node:crypto'
+import { isPostdated } from '../../../protocols/dates.ts'
 import { SITE_RIGHTS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { TOKENS_MAX } from '../../../protocols/limits.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import type { TokenRule } from '../../base/config/node-config.ts'
 import { hasEnded, type MeshState } from '../../state/mesh.ts'
 import { proposeMesh } from '../../toolkit/logs.ts'
@@ -34,7 +36,13 @@ type Order = { readonly expiryMs?: number | undefined; readonly sponsor?: string
  * the token does not expire. It never outlasts the rights of its sponsor, the operator who asked for it.
  */
 export function newToken({ agreement, config, observation, ports }: Context, { expiryMs, sponsor }: Order) {
-  const { nowMs } = observation.time()
+  const { earliestMs, nowMs } = observation.time()
+  if (expiryMs !== undefined && isPostdated(nowMs, earliestMs))
+    refuse({
+      code: 'USAGE',
+      why: "the token might last too long, because this host's clock is over a day ahead of half the clocks that it knows",
+      next: 'timedatectl on each host, or create the token at another peer',
+    })
   const id = newUlid(nowMs, ports.dice)
   const secret = ports.secrets.make()
   const sponsorMs = agreement.mesh.state.operators?.[sponsor ?? '']?.endsMs || Infinity

@@ -56,3 +56,12 @@ for (const { years, left } of [
     mesh.typed('bb-1', 'replica.delete', { name: 'aa/web', beforeMs: Date.UTC(2027, 0) })
     t.deepEqual(held(), left)
   })
+
+test('of two hosts whose clocks disagree, only the earlier one dates a token', (t) => {
+  const mesh = new PointMesh(SITES)
+  const create = (at: string) => mesh.answer(at, 'token.create-viewer', { expiryMs: 20_000 })
+  mesh.host('bb-1').setDate(Date.UTC(2041, 0))
+  mesh.run(60_000)
+  t.like(create('bb-1'), { failure: { code: 'USAGE' } })
+  t.true(create('aa-1').ok)
+})
