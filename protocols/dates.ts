@@ -15,9 +15,12 @@ const ZONE_SLACK_MS = 86_400_000
 /** No retention rule leaves a longer gap between two dates: the coarsest rule keeps one date of each year. */
 const GAP_MS_MAX = 2 * 366 * 86_400_000
 
-/** Returns the time between two dates. A gap of over two years is taken for a jump of the clock, and counts as no time. */
+/** Returns whether two dates are over two years apart, which is taken for a jump of the clock. */
+export const isJump = (fromMs: number, toMs: number): boolean => toMs - fromMs > GAP_MS_MAX
+
+/** Returns the time between two dates. A jump of the clock counts as no time. */
 export const elapsedMs = (fromMs: number, toMs: number): number =>
-  toMs - fromMs > GAP_MS_MAX ? 0 : Math.max(0, toMs - fromMs)
+  isJump(fromMs, toMs) ? 0 : Math.max(0, toMs - fromMs)
 
 /** Returns whether a date lies further in the future than a wrong time zone explains. */
 export const isPostdated = (atMs: number, nowMs: number): boolean => atMs > nowMs + ZONE_SLACK_MS

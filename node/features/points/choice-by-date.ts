@@ -1,5 +1,5 @@
 /** Chooses a recovery point or a backup by its date, and refuses if a wrong clock makes the choice ambiguous. The code is pure. */
-import { CLOCK_SET_MS, misdated } from '../../../protocols/dates.ts'
+import { CLOCK_SET_MS, isJump, misdated } from '../../../protocols/dates.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
@@ -20,7 +20,7 @@ export function misdatedPoints<T extends Dated>(points: readonly T[], nowMs: num
 
 /**
  * Returns the last recovery point that was made by the time `atMs`. Fails if its date or that of the next point is in
- * doubt.
+ * doubt, or if the next point is dated so much later that the clock must have jumped.
  */
 export function pointAt<T extends Dated>(
   points: readonly T[],
@@ -29,9 +29,15 @@ export function pointAt<T extends Dated>(
 ): Outcome<T | undefined> {
   const doubted = misdatedPoints(points, nowMs)
   const isUndated = (point: T): boolean => doubted.has(point) && point.atMs < CLOCK_SET_MS
-  const index = points.findLastIndex((point) => point.atMs <= atMs && !isUndated(point))
-  const near = points.slice(Math.max(0, index), index + 2)
-  return near.some((point) => doubted.has(point)) ? failed(ambiguousDates(near)) : ok(points[index])
+  const made = points.filter((point) => point.atMs <= atMs && !isUndated(point))
+  // Disks that were not written after the previous point add nothing to it, and their spec may be from a later time.
+  const isRepeat = (point: T, at: number): boolean =>
+    DATED_BY_WRITES.has(point.cause) && point.atMs < (made[at - 1]?.atMs ?? 0)
+  const chosen = made.findLast((point, at) => !isRepeat(point, at))
+  const next = points[points.findLastIndex((point) => point === made.at(-1)) + 1]
+  const near = [chosen, next].filter((point) => point !== undefined)
+  const hasJumped = chosen !== undefined && next !== undefined && isJump(atMs, next.atMs)
+  return hasJumped || near.some((point) => doubted.has(point)) ? failed(ambiguousDates(near)) : ok(chosen)
 }
 
 /** Returns the failure that asks the operator to choose among these states of a VM. */

@@ -100,6 +100,26 @@ test('a choice by time is refused only next to a date that is in doubt', (t) => 
   )
 })
 
+test('a choice by time is refused before a jump of the clock that still lasts', (t) => {
+  const points = [-1, FUTURE].map((day) => ({
+    id: `${day}`,
+    name: 'till',
+    cause: 'schedule',
+    atMs: NOW + day * DAY,
+  }))
+  t.like(pointAt(points, NOW, NOW + FUTURE * DAY), { failure: { code: 'USAGE' } })
+})
+
+test('disks that a restore has replaced hide no point that was made after their last write', (t) => {
+  const points = [
+    { id: 'one', cause: 'snapshot', atMs: NOW - 9_000 },
+    { id: 'two', cause: 'snapshot', atMs: NOW - 5_000 },
+    { id: 'before', cause: 'replaced', atMs: NOW - 7_000 },
+  ].map((point) => ({ ...point, name: 'till' }))
+  t.like(pointAt(points, NOW - 4_000, NOW), { value: { id: 'two' } })
+  t.like(pointAt(points, NOW - 6_000, NOW), { value: { id: 'before' } })
+})
+
 test('most clocks decide the time, and one clock confirms nothing', (t) => {
   const timeOf = (own: number, ...others: number[]) =>
     meshTime(
