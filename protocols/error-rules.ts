@@ -1065,7 +1065,8 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 4,
     say: (f) => {
-      const amounts = `${f.what} needs about ${size(f.neededBytes)}, and ${size(f.freeBytes)} are free`
+      const needed = f.neededBytes > 0 ? `about ${size(f.neededBytes)}` : 'room'
+      const amounts = `${f.what} needs ${needed}, and ${size(f.freeBytes)} are free`
       if (f.pool !== undefined) return `${amounts} in pool ${f.pool}, so its disks stay where they are`
       const used = `images and kept copies use ${size(f.usedBytes)}`
       const why =

@@ -100,7 +100,7 @@ const disk = (level: Level): Row<PeerView> => ({
       ? `${peers.length} disks ${peers.every((peer) => fullness(peer) === 'is full') ? 'are full' : 'fill up'}: those of ${placesOf(peers)}`
       : `The disk of ${peers[0].name} at ${peers[0].site} ${fullness(peers[0])}`,
   text: (peers) =>
-    `${listed(peers.map((peer) => roomOf(peer, peers.length > 1)))}. VMs whose disks cannot grow are paused.`,
+    `${listed(peers.map((peer) => roomOf(peer, peers.length > 1)))}. VMs whose disks cannot grow are paused. If other files take the room, godwit df there shows it.`,
   due: fullAt,
   on: ([peer]) => peer,
   ...PRUNE,
