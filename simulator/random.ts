@@ -3,7 +3,7 @@
  * numbers.
  */
 
-export type Span = { readonly least: number; readonly range: number }
+type Span = { readonly least: number; readonly range: number }
 
 export type Random = {
   /** A number in [0, 1). */
