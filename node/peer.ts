@@ -96,7 +96,7 @@ export async function up(
     await close(opened, log)
     return failed(explained(failure))
   }
-  const names = keepNames(opened.peer, config.dataDir)
+  opened.names = keepNames(opened.peer, config.dataDir)
   const restarts = endLostRestarts(opened.peer, config.dataDir, log)
   log.info(
     {
@@ -119,7 +119,6 @@ export async function up(
   const why = await (left === undefined ? stopped : Promise.race([stopped, left]))
   log.info({ why }, 'stopping')
   await endGuestsWithHost(opened.peer, config, log)
-  names.stop()
   restarts.stop()
   return close(opened, log)
 }
@@ -144,18 +143,20 @@ type Opened = {
   viewers?: ControlServer | undefined
   status?: StatusServer
   operators?: { close(): Promise<void> }
+  names?: { stop(): Promise<void> }
 }
 
 async function close(
-  { control, operators, peer, status, viewers }: Opened,
+  { control, names, operators, peer, status, viewers }: Opened,
   log: Log,
 ): Promise<Outcome<void>> {
   const drained = (async () => {
+    const lastWrite = names?.stop()
     status?.drain()
     control?.drain()
     viewers?.drain()
     if (peer !== undefined) await new Promise<void>((resolve) => peer.stop(() => resolve()))
-    await Promise.all([status?.close(), control?.close(), viewers?.close(), operators?.close()])
+    await Promise.all([status?.close(), control?.close(), viewers?.close(), operators?.close(), lastWrite])
     return ok(undefined)
   })()
   let timer: NodeJS.Timeout | undefined

@@ -2,7 +2,8 @@
  * Maintains `names.json` in the data folder, which has the names for shell completion. Completion reads this file
  * instead of asking the peer, because it has a tenth of a second, and must work while the peer is down.
  */
-import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
+import { rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Peer } from './peer.ts'
 
@@ -21,19 +22,32 @@ const FILE_BYTES_MAX = 2 * 1024 * 1024
 
 export const namesFile = (dataDir: string): string => join(dataDir, 'names.json')
 
-/** Updates names.json until `stop`. Failed writes are ignored, because only shell completion depends on them. */
-export function keepNames(peer: Pick<Peer, 'names'>, dataDir: string): { stop(): void } {
+/**
+ * Updates names.json until `stop`. Failed writes are ignored, because only shell completion depends on them. They run
+ * off the main thread, so that a peer whose disk hangs can still tell the others.
+ */
+export function keepNames(peer: Pick<Peer, 'names'>, dataDir: string): { stop(): Promise<void> } {
   let written = ''
+  let writing: Promise<void> | undefined
   const refresh = (): void =>
     peer.names((names) => {
       if (!names.ok) return
       const text = JSON.stringify(byNoun((noun) => names.value[noun].slice(0, NAMES_MAX)))
-      if (text !== written && write(namesFile(dataDir), text)) written = text
+      if (text === written) return
+      writing ??= write(namesFile(dataDir), text).then((isWritten) => {
+        if (isWritten) written = text
+        writing = undefined
+      })
     })
   const timers = [setTimeout(refresh, SOON_MS), setInterval(refresh, REFRESH_MS)]
   for (const timer of timers) timer.unref()
   refresh()
-  return { stop: () => timers.forEach((timer) => clearInterval(timer)) }
+  return {
+    async stop() {
+      for (const timer of timers) clearInterval(timer)
+      await writing
+    },
+  }
 }
 
 /** Reads the names for shell completion. Returns undefined if the file is missing or invalid. */
@@ -55,10 +69,10 @@ export function readNames(dataDir: string): Names | undefined {
 const byNoun = (list: (noun: Noun) => readonly string[]): Names =>
   Object.fromEntries(NOUNS.map((noun) => [noun, list(noun)])) as Names
 
-function write(file: string, text: string): boolean {
+async function write(file: string, text: string): Promise<boolean> {
   try {
-    writeFileSync(`${file}.new`, text, { mode: 0o644 })
-    renameSync(`${file}.new`, file)
+    await writeFile(`${file}.new`, text, { mode: 0o644 })
+    await rename(`${file}.new`, file)
     return true
   } catch {
     return false

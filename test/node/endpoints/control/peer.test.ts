@@ -99,13 +99,13 @@ test('up fails if the peer or one of its servers does not start', async (t) => {
   rmSync(folder, { recursive: true })
 })
 
-test('names.json has the names for completion', (t) => {
+test('names.json has the names for completion', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-names-'))
   t.is(readNames(folder), undefined)
   const { ask, node, pass } = formed()
   const { id, token } = must(ask('token.create')) as { id: string; token: string }
   pass(1_000)
-  keepNames({ names: (done) => done(ok(completionNames(node.context))) }, folder).stop()
+  await keepNames({ names: (done) => done(ok(completionNames(node.context))) }, folder).stop()
   t.like(readNames(folder), {
     peer: ['kiosk-1', 'office-1', 'shop-1'],
     vm: ['till'],
