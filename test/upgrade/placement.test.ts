@@ -87,16 +87,24 @@ test('new commands work or name the older version, and released commands work', 
   for (const leader of [old, quay]) {
     await leads(leader)
     const ofLeader = leader === old ? REFUSED : WORKS
-    for (const at of [heron, mast])
+    for (const at of [heron, mast]) {
       await type(at, [
         ...changes('harbour', 'quay', 'web'),
-        ...atLeader('harbour', ofLeader),
         ['policy show --site harbour', WORKS],
         ['capacity --site harbour', WORKS],
         ['vm explain web', WORKS],
+      ])
+      const dependent: Row[] = [
+        ...atLeader('harbour', ofLeader),
         [`vm create ${leader.name}-${at.name} ${VM} --site harbour`, at === heron ? WORKS : ofLeader],
         ['vm move web --to auto', WORKS],
-      ])
+      ]
+      // On a busy machine the site may elect another leader at any time.
+      for (const row of dependent) {
+        await leads(leader)
+        await type(at, [row])
+      }
+    }
     await type(heron, [
       // A drain takes the lead from its host too. It leaves the site uneven.
       ...(leader === old
