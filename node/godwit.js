@@ -20,8 +20,7 @@ const { fileURLToPath } = require('node:url')
 const here = dirname(fileURLToPath(import.meta.url))
 const args = process.argv.slice(2)
 
-const SCENARIO =
-  /^(mesh|fleets|links|live|quiet|scale|follow|restore|role\/.+|raft|planted|swarm)$/
+const SCENARIO = /^(mesh|fleets|links|live|quiet|scale|follow|restore|role\/.+|raft|planted|swarm)$/
 
 /**
  * The first saves an idle peer 40 MiB: Node lets the space for young objects grow to 128 MiB. The second saves 5 MiB of machine
