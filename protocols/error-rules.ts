@@ -1065,7 +1065,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 4,
     say: (f) => {
-      const needed = f.neededBytes > 0 ? `about ${size(f.neededBytes)}` : 'room'
+      const needed = f.neededBytes === 0 ? 'room' : `about ${size(f.neededBytes)}`
       const amounts = `${f.what} needs ${needed}, and ${size(f.freeBytes)} are free`
       if (f.pool !== undefined) return `${amounts} in pool ${f.pool}, so its disks stay where they are`
       const used = `images and kept copies use ${size(f.usedBytes)}`
