@@ -747,7 +747,7 @@ assert(RECENT_EVENTS_MAX < FOLLOWER_EVENTS_MAX)
 export const SAMPLE_MS = 5_000
 /** The interval at which a host tests whether it can write to its data folder. */
 export const WRITE_PROBE_MS = 30_000
-/** Only one of this many tests of a sound data folder writes data, because writes wear flash storage. */
+/** The write check writes data in only one of this many tests of a sound folder, because writes wear flash storage. */
 export const WRITE_DATA_EVERY = 10
 /** The interval of test writes while a host cannot write, so that the host takes VMs again soon after a repair. */
 export const WRITE_PROBE_AGAIN_MS = 5_000

@@ -47,7 +47,7 @@ export class WriteCheck {
   #probe(nowMs: number): void {
     this.#startedMs = nowMs
     this.#isProbing = true
-    // Only a write of data proves that a fault has ended.
+    // The probe always writes data during a fault, because nothing else proves that the fault has ended.
     const writesData = this.#probes++ % WRITE_DATA_EVERY === 0 || this.fault !== undefined
     this.#host.probeWrite((outcome) => {
       this.#isProbing = false

@@ -24,7 +24,7 @@ export class Points {
   readonly #listed = new Map<SimHost, ReadonlyMap<string, Holding>>()
   /** The highest uptime that each host has had. Points age by that clock, which a power cut sets back. */
   readonly #uptimesMs = new Map<SimHost, number>()
-  /** For each recovery point, how often its host had deleted data when the point's chunks were last checked. */
+  /** This map records how often a host had deleted data when the chunks of each of its points were last checked. */
   readonly #checkedAt = new WeakMap<Holding, number>()
   #snapshots = 0
 

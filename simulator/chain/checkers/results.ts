@@ -23,7 +23,7 @@ export class Results {
   readonly #before = new Map<Order, Stamp | undefined>()
   /** The recovery points that have to stay, by id. */
   readonly #points = new Map<string, Kept>()
-  /** For each scheduled recovery point's id, a test write that the point must contain. */
+  /** This map gives a test write that each scheduled recovery point must contain, by the point's id. */
   readonly #contained = new Map<string, Stamp | undefined>()
   readonly #backups = new Map<string, Vm>()
 
