@@ -53,7 +53,9 @@ const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
   ],
   'node/features/older-peers/': [
     'node/api/peer-requests.ts',
+    'node/cli/files/vm.ts',
     'node/cli/session.ts',
+    'node/cli/spec-change.ts',
     'node/compose.ts',
     'node/parts/guests.ts',
     'node/features/balance/loop.ts',

@@ -2,6 +2,7 @@
  * Guards read-modify-write changes of a spec against concurrent changes. A merge patch replaces a whole list, so it
  * could undo another command's change.
  */
+import { refusesParameter } from '../features/older-peers/command-requests.ts'
 import { specChangesFor } from '../vm/rule-changes.ts'
 import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../vm/spec-conflicts.ts'
 import type { Protection, RuleChange } from '../vm/spec-protection.ts'
@@ -26,7 +27,7 @@ export async function retryOnConflict<T>(session: Session, change: (bind: Bind) 
       return await change(bind)
     } catch (error) {
       const { code, message } = envelopeOf(error, '')
-      const isOlderPeer = bind === boundTo && message.includes('ifDigest')
+      const isOlderPeer = bind === boundTo && refusesParameter(message, 'ifDigest')
       if (attempt === CONFLICT_ATTEMPTS || !(isOlderPeer || isConflict(code, causeOfError(error))))
         throw error
       if (isOlderPeer) bind = () => Promise.resolve({})

@@ -5,6 +5,7 @@
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { checkValue } from '../../base/config/yaml.ts'
+import { refusesParameter } from '../../features/older-peers/command-requests.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import {
   appliedOf,
@@ -120,7 +121,7 @@ async function plan(world: World, written: Written): Promise<Plan> {
     const failure = failureOf(error)
     if (
       !['FEATURE_OFF', 'UNSUPPORTED'].includes(failure.code) &&
-      !(failure.code === 'USAGE' && failure.why.includes('applied'))
+      !(failure.code === 'USAGE' && refusesParameter(failure.why, 'applied'))
     )
       throw error
     return planned(undefined)

@@ -52,3 +52,10 @@ export async function askOlder<Answer>(
 
 const unknownOptions = (failure: Failure): string | undefined =>
   failure.code === 'USAGE' ? UNKNOWN_OPTIONS.exec(failure.why)?.[1]?.replaceAll('"', '') : undefined
+
+/**
+ * Returns whether an error is an older peer's refusal of a parameter that it does not know. Only the error's sentence
+ * names the parameter.
+ */
+export const refusesParameter = (message: string, parameter: 'applied' | 'ifDigest'): boolean =>
+  message.includes(parameter)
