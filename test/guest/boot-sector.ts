@@ -315,6 +315,27 @@ export const readerSector = (): Uint8Array => assemble([
   [label('done'), ...text('done\n')],
 ].flat())
 
+/**
+ * An installer that boots from a CD-ROM. It copies the first 512 bytes of the CD-ROM's block `block` to the boot sector of the first disk,
+ * prints `godwit-installer done`, and reboots. It halts without a word if the BIOS refuses the read or the write.
+ */
+// prettier-ignore
+export const installerSector = (block: number): Uint8Array => assemble([
+  [0x31, 0xc0, 0x8e, 0xd8, 0x8e, 0xc0, 0xfc],       // xor ax, ax; mov ds, ax; mov es, ax; cld
+  [0xb4, 0x42, 0xbe, address('packet')],            // mov ah, 0x42 (extended read); mov si, packet
+  [0xcd, 0x13, 0x72, short('halt')],                // int 0x13; jc halt
+  [0xb8, 1, 3, 0xbb, ...word(BUFFER)],              // mov ax, 0x301; mov bx, BUFFER: write one sector
+  [0xb9, 1, 0, 0xba, 0x80, 0],                      // mov cx, 1; mov dx, 0x80
+  [0xcd, 0x13, 0x72, short('halt')],                // int 0x13; jc halt
+  [0xbe, address('done'), 0xba, ...word(COM1)],     // mov si, done; mov dx, COM1
+  [label('print'), 0xac, 0xee],                     // lodsb; out dx, al
+  [0x3c, 10, 0x75, short('print')],                 // cmp al, '\n'; jne print
+  [0xba, ...word(0xcf9), 0xb0, 6, 0xee],            // mov dx, 0xcf9; mov al, 6; out dx, al: reset the machine
+  [label('halt'), 0xfa, 0xf4],                      // cli; hlt
+  [label('packet'), ...word(16), ...word(1), ...word(BUFFER), ...word(0), ...dword(block), ...dword(0)],
+  [label('done'), ...text('godwit-installer done\r\n')],
+].flat())
+
 function assemble(parts: readonly Part[]): Uint8Array {
   const labels = new Map<string, number>()
   let at = ORIGIN
