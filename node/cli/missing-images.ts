@@ -1,15 +1,19 @@
 /**
  * Pulls the images that a new VM needs and that only other sites have, and reports what the download costs. An operator
- * at a terminal is asked first.
+ * at a terminal is asked first. The image of a new container may also come from its registry.
  */
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { agreed, asksOperator } from './input/confirmation.ts'
 import { humanBytes } from './output/human.ts'
 import { follow, summary } from './waits/job.ts'
+import type { Answer } from '../rpc/operations.ts'
 import type { Session } from './session.ts'
 import { onceStored } from './waits/volume.ts'
+import { CONTAINER } from '../vm/runtimes.ts'
 
-type Spec = { readonly disks?: readonly { readonly image?: string }[] }
+/** An image that was downloaded, or that a dry run takes as downloaded. */
+type Obtained = { readonly name: string; readonly bytes: number }
+type Spec = { readonly runtime?: string; readonly disks?: readonly { readonly image?: string }[] }
 
 /** The timeouts for planning and for running a download, enough for a terabyte on a distant peer. */
 const PLAN_MS = 60_000
@@ -17,26 +21,29 @@ const PULL_MS = 24 * 3_600_000
 
 /**
  * Calls `create`. For each missing image, pulls the image and retries with its local name. Returns an exit status if
- * the operator declines the download.
+ * the operator declines the download. A dry run pulls nothing, and passes the missing images as `awaited`.
  */
 export async function withImages<T extends object>(
   session: Session,
   spec: object,
-  create: (spec: object) => Promise<T>,
+  create: (spec: object, awaited?: readonly Obtained[]) => Promise<T>,
 ): Promise<T | number> {
   const pulled = new Set<string>()
+  let awaited: Obtained[] | undefined
   for (let wanted: Spec = spec; ;) {
     try {
-      return await onceStored(session, () => create(wanted))
+      return await onceStored(session, () => create(wanted, awaited))
     } catch (error) {
       const failure = failureOf(error)
       if (failure.code !== 'NOT_FOUND' || failure.what !== 'image' || pulled.has(failure.name)) throw error
       const typed = failure.name
       pulled.add(typed)
-      const exit = await pull(session, typed, error)
-      if (exit !== 0) return exit
-      // An image that is pulled as SITE/NAME is called NAME at this site.
-      const name = typed.slice(typed.indexOf('/') + 1)
+      const reference = wanted.runtime === CONTAINER ? session.text('image') : undefined
+      const image = await obtain(session, typed, reference)
+      if (image === undefined) throw error
+      if (typeof image === 'number') return image
+      if (session.has('dryRun')) awaited = [...(awaited ?? []), image]
+      const { name } = image
       const disks = wanted.disks?.map((disk) => (disk.image === typed ? { ...disk, image: name } : disk))
       wanted = { ...wanted, ...(disks !== undefined && { disks }) }
     }
@@ -44,20 +51,35 @@ export async function withImages<T extends object>(
 }
 
 /**
- * Pulls an image from another site, and returns the exit status.
- * @throws `notFound` if no other site has the image.
+ * Downloads an image from another site, or else from the registry that `reference` names.
+ * @returns The image, an exit status if the download was not completed, or undefined if the image has no source.
  */
-async function pull(session: Session, name: string, notFound: unknown): Promise<number> {
+async function obtain(
+  session: Session,
+  name: string,
+  reference: string | undefined,
+): Promise<Obtained | number | undefined> {
   const plan = await session.get('image.plan', { name }, PLAN_MS).catch((error: unknown) => {
     const failure = failureOf(error)
-    const isSilent = failure.code === 'PEER_UNREACHABLE'
-    if (isSilent) session.note(`${describeFailure(failure)}; image ${name} may be there`)
-    throw isSilent || failure.code === 'NOT_FOUND' ? notFound : error
+    if (failure.code === 'NOT_FOUND') return 'absent' as const
+    if (failure.code !== 'PEER_UNREACHABLE') throw error
+    session.note(`${describeFailure(failure)}; image ${name} may be there`)
+    return 'unknown' as const
   })
+  // An image that is pulled as SITE/NAME is called NAME at this site.
+  if (typeof plan === 'object')
+    return (await pull(session, name, plan)) || { name: name.slice(name.indexOf('/') + 1), bytes: plan.bytes }
+  if (reference === undefined) return undefined
+  const { importFromRegistry } = await import('./registry-images.ts')
+  return importFromRegistry(session, { name, reference, mayBeInMesh: plan === 'unknown' })
+}
+
+/** Pulls an image from another site, and returns the exit status. */
+async function pull(session: Session, name: string, plan: Answer<'image.plan'>): Promise<number> {
   const cost = `image ${name} is at site ${plan.site}: downloading it sends ${humanBytes(plan.wireBytes)}`
   if (plan.nowhere > 0) throw new GodwitError({ code: 'CHUNK_MISSING', image: name, chunks: plan.nowhere })
   if (session.has('dryRun') || !asksOperator(session)) session.note(cost)
-  if (session.has('dryRun')) throw notFound
+  if (session.has('dryRun')) return 0
   if (!(await agreed(session, `${cost}. Download it?`))) return 1
   const { job } = await session.get('image.pull', { name })
   const end = await follow(session, job, {

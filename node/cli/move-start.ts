@@ -1,5 +1,5 @@
 /** Starts one move and follows it. */
-import { failureOf } from '../../protocols/errors.ts'
+import { describeFailure, failureOf } from '../../protocols/errors.ts'
 import type { MoveForecast } from '../rpc/views.ts'
 import { start } from './commands/job.ts'
 import { agreed } from './input/confirmation.ts'
@@ -43,8 +43,9 @@ export async function forecast(
     const { code } = failureOf(error)
     if (code === 'UNSUPPORTED' || code === 'TIMEOUT') return undefined
     // A used-up traffic budget is no error for a real move, which is accepted and reports that it is waiting.
-    if (code === 'BUDGET_SPENT' && !session.has('dryRun')) return undefined
-    throw error
+    if (code !== 'BUDGET_SPENT') throw error
+    if (session.has('dryRun')) session.warn([`the move would wait: ${describeFailure(failureOf(error))}`])
+    return undefined
   }
 }
 

@@ -25,6 +25,31 @@ export const proposeSite = ({ agreement }: Writer<'proposeSite'>, command: SiteC
 export const proposeMesh = ({ agreement }: Writer<'proposeMesh'>, command: MeshCommand): Routine<unknown> =>
   waitFor((done) => agreement.proposeMesh(command, done))
 
+/**
+ * Proposes a command to the site's log. A dry run changes nothing, but fails as the proposal would: if the group has no
+ * quorum, or if its state refuses the command.
+ */
+export function* changeSite(
+  context: Reader & Writer<'proposeSite'>,
+  command: SiteCommand,
+  dryRun: boolean,
+): Routine<unknown> {
+  if (!dryRun) return yield* proposeSite(context, command)
+  yield* catchUp(context, 'site')
+  return must(context.agreement.site.rehearse(command))
+}
+
+/** Proposes or rehearses a command like `changeSite`, for the mesh's log. */
+export function* changeMesh(
+  context: Reader & Writer<'proposeMesh'>,
+  command: MeshCommand,
+  dryRun: boolean,
+): Routine<unknown> {
+  if (!dryRun) return yield* proposeMesh(context, command)
+  yield* catchUp(context, 'mesh')
+  return must(context.agreement.mesh.rehearse(command))
+}
+
 /** Waits until this peer has applied every entry that the group had committed before the call. */
 export function* catchUp(reader: Reader, which: GroupName): Routine {
   const group = reader.agreement[which]

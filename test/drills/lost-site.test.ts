@@ -42,7 +42,7 @@ test('the VM of a site that held the majority comes back, and that site keeps it
   await killGuests(crane)
   await until(
     'the site to be lost',
-    async () => (await run(mast, `${recover} --dry-run`)).code === 0,
+    async () => (await run(mast, `${recover} --dry-run`)).out.includes('web'),
     120_000,
   )
   t.regex(await typed(mast, `${recover} --force`, 4), /raft recover --group mesh/)

@@ -166,7 +166,7 @@ export const RULES: readonly Rule[] = [
 
   ofVm(['vm.create', 'vm.import', 'spec.explain'], [vm.newVm, image.ofSpec]),
   ofVm(['vm.create-here'], [mesh.thisSite, vm.newHere], { signed: SIGNED['vm.create-here'] }),
-  ofVm(['vm.show', 'vm.explain', 'vm.addresses', 'vm.logs'], [vm.vm]),
+  ofVm(['vm.show', 'vm.explain', 'vm.delete.plan', 'vm.addresses', 'vm.logs'], [vm.vm]),
   ofVm(['vm.user-data', 'vm.variables'], [vm.vm], { free: relation.destination }),
   ofVm(['vm.start', 'vm.stop', 'vm.restart', 'vm.reset', 'vm.pause', 'vm.resume'], [vm.vm]),
   ofVm(['vm.console', 'vm.screen', 'vm.exec', 'vm.cp', 'vm.forward'], [vm.vm]),

@@ -9,7 +9,7 @@ export const IMAGE_NAMES: readonly Command[] = [
     name: 'image rename',
     summary: 'Give an image another name',
     arguments: [IMAGE, { name: 'name', summary: 'its new name at this site' }],
-    examples: [['image rename debian-12 debian-12-old', 'its versions and its VMs stay']],
+    examples: [['image rename debian-13 debian-13-old', 'its versions and its VMs stay']],
     timeout: '30s',
     method: 'image.rename',
     kind: 'image-renamed',
@@ -27,7 +27,7 @@ export const IMAGE_NAMES: readonly Command[] = [
     options: [YES, DRY_RUN],
     examples: [
       ['image rm debian-11', 'with all of its versions, after a question'],
-      ['image rm debian-12~1 --yes', 'only the version before the newest'],
+      ['image rm debian-13~1 --yes', 'only the version before the newest'],
     ],
     timeout: '30s',
     run: remove,

@@ -6,7 +6,7 @@ import type { Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT, start } from './job.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { IMAGE } from './arguments.ts'
-import { PARTIAL } from '../failures.ts'
+import { PARTIAL, unlessOlder } from '../failures.ts'
 
 const ANY_IMAGE = { ...IMAGE, summary: 'name, site/name or id of the image' }
 const FROM = {
@@ -29,26 +29,29 @@ export const IMAGE_PULL: Command = {
     DETACH,
   ],
   examples: [
-    ['image pull debian-12', 'an image of any site, by its name'],
-    ['image pull harbour/debian-12 --as debian', 'an image of site harbour, with another name here'],
-    ['image pull debian-12 --dry-run', 'show how much each site would send'],
-    ['image pull debian-12 --bwlimit 40Mbit', 'leaving the rest of the link to others'],
+    ['image pull debian-13', 'an image of any site, by its name'],
+    ['image pull harbour/debian-13 --as debian', 'an image of site harbour, with another name here'],
+    ['image pull debian-13 --dry-run', 'show how much each site would send'],
+    ['image pull debian-13 --bwlimit 40Mbit', 'leaving the rest of the link to others'],
     [
-      'image pull debian-12 --from crane,heron --detach',
+      'image pull debian-13 --from crane,heron --detach',
       'from two peers, returning the id of the job at once',
     ],
   ],
   timeout: JOB_TIMEOUT,
   run: (session) => {
     const params = { name: session.word('image'), from: listed(session.text('from')) }
-    if (session.has('dryRun')) return plan(session, params)
     const bwlimit = bwlimitOf(session)
-    return start(session, 'image.pull', { ...params, as: session.text('as') ?? '', bwlimit })
+    const as = session.text('as') ?? ''
+    if (session.has('dryRun')) return plan(session, params, as)
+    return start(session, 'image.pull', { ...params, as, bwlimit })
   },
 }
 
-async function plan(session: Session, params: object): Promise<number> {
-  const planned = await session.print('image-plan', 'image.plan', params, PLAN_MS)
+async function plan(session: Session, params: object, as: string): Promise<number> {
+  const planned =
+    (await unlessOlder(session.print('image-plan', 'image.plan', { ...params, as }, PLAN_MS))) ??
+    (await session.print('image-plan', 'image.plan', params, PLAN_MS))
   const { nowhere, silent, unable } = shownWithSites(planned)
   const unheard = [...silent, ...unable]
   if (unheard.length > 0)
@@ -74,8 +77,8 @@ export const IMAGE_LOCATIONS: Command = {
     'Peers that do not answer within 2 s are shown as last known, with the age of that. The exit status is 7 then.',
   arguments: [ANY_IMAGE],
   examples: [
-    ['image locations debian-12', 'peers of this site first'],
-    ['image locations debian-12 -o json', 'with exact counts of chunks and bytes'],
+    ['image locations debian-13', 'peers of this site first'],
+    ['image locations debian-13 -o json', 'with exact counts of chunks and bytes'],
   ],
   timeout: '15s',
   run: async (session) => {

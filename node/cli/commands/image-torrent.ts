@@ -30,11 +30,11 @@ export const IMAGE_PUBLISH: readonly Command[] = [
     ],
     examples: [
       [
-        'image publish debian-12 --torrent debian-12.torrent --listen 192.0.2.7:6881',
+        'image publish debian-13 --torrent debian-13.torrent --listen 192.0.2.7:6881',
         'write the .torrent and print a magnet link',
       ],
       [
-        'image publish debian-12 --torrent d.torrent --tracker udp://tracker.example.org:6969',
+        'image publish debian-13 --torrent d.torrent --tracker udp://tracker.example.org:6969',
         'announce it to a tracker',
       ],
     ],
@@ -58,7 +58,7 @@ export const IMAGE_PUBLISH: readonly Command[] = [
     name: 'image unpublish',
     summary: 'Stop publishing an image',
     arguments: [IMAGE],
-    examples: [['image unpublish debian-12', 'BitTorrent clients cannot download it any more']],
+    examples: [['image unpublish debian-13', 'BitTorrent clients cannot download it any more']],
     timeout: '30s',
     method: 'image.unpublish',
     kind: 'image-unpublished',

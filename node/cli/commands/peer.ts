@@ -174,8 +174,7 @@ async function drain(session: Session): Promise<number> {
     if (!params.undo) usage('--move-back needs --undo')
     return (await import('../move-back.ts')).moveBack(session, params.name, session.timeoutOr(MOVE_MS))
   }
-  const emptying =
-    movesVms && !params.dryRun ? session.ask('peer.drain', { ...params, moveTo: to ?? 'auto' }) : undefined
+  const emptying = movesVms ? session.ask('peer.drain', { ...params, moveTo: to ?? 'auto' }) : undefined
   const answered = (emptying && (await unlessOlder(emptying))) ?? (await session.ask('peer.drain', params))
   const peer = answered.value
   if (movesVms && !params.dryRun)

@@ -33,6 +33,11 @@ async function perform(
   const prepared = must(await prepare((await session.readConfig()).config))
   const { begun } = prepared
   try {
+    const unknown = session.list('here').find((name) => !begun.claims.includes(name))
+    if (unknown !== undefined)
+      usage(
+        `--here ${unknown}: ${begun.group} has no such VM to confirm; it has ${begun.claims.join(', ') || 'none'}`,
+      )
     if (session.has('dryRun')) {
       await session.showItem('raft-generation', begun)
       explain(session, begun, 'would begin')
@@ -66,11 +71,6 @@ async function perform(
  */
 async function claimed(session: Session, { begun, confirmedByMark }: Prepared): Promise<readonly string[]> {
   const typed = session.list('here')
-  const unknown = typed.find((name) => !begun.claims.includes(name))
-  if (unknown !== undefined)
-    usage(
-      `--here ${unknown}: ${begun.group} has no such VM to confirm; it has ${begun.claims.join(', ') || 'none'}`,
-    )
   if (typed.length > 0) return typed
   if (session.has('yes')) return confirmedByMark
   const here: string[] = []

@@ -27,7 +27,11 @@ export const RUN: Command = {
     { name: 'command', summary: "instead of the image's command", rest: true, optional: true },
   ],
   options: [
-    { flags: '--image <image>', summary: 'its image, from godwit image import', complete: 'image' },
+    {
+      flags: '--image <image>',
+      summary: 'an image of the mesh, or else of a registry: nginx, ghcr.io/owner/app:2',
+      complete: 'image',
+    },
     ...CONTAINER_FLAGS,
     {
       flags: '--env-file <file>',
@@ -39,8 +43,8 @@ export const RUN: Command = {
     ...(vmCreate.options ?? []).filter(({ flags }) => !OF_VMS.test(flags)),
   ],
   examples: [
-    ['run web --image nginx --forward 8080:80', 'at port 8080 of its host'],
-    ['run web --image nginx --isolation vm', 'as a small VM, which moves live'],
+    ['run web --image nginx -p 8080:80', 'from Docker Hub, at port 8080 of its host'],
+    ['run web --image nginx --isolation vm', 'as a small VM, which moves live; after godwit image kernel'],
     [
       'run db --image postgres --env-file db.env --volume data:/var/lib/postgresql --nic shop',
       'on a network, with a volume',
@@ -53,11 +57,13 @@ export const RUN: Command = {
 
 async function specOf(session: Session): Promise<object> {
   const name = session.word('name')
-  const image =
+  const typed =
     session.text('image') ??
     usage('--image is missing: the name comes first', 'godwit run NAME --image IMAGE')
-  if (image.includes('://'))
-    usage('--image takes an image of the mesh', `godwit image import ${name} ${image}`)
+  const image = (await import('../registry-images.ts')).nameInMesh(typed)
+  // Docker's `-v data:/srv` would be read as --verbose, followed by the container's command.
+  if (session.has('verbose') && session.names[0]?.includes(':/'))
+    usage('-v means --verbose; did you mean --volume or --folder?', 'godwit run --help')
   const size = session.text('diskSize')
   const cards = session.list('nic').join() === 'none' ? [] : (nicsOf(session) ?? [{ kind: 'user' } as const])
   if (cards.length === 0 && session.list('forward').length > 0)

@@ -4,7 +4,7 @@
  */
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
-import { envelopeOf, usage } from '../failures.ts'
+import { envelopeOf, unless, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readText } from '../input/text-input.ts'
 import { retryOnConflict } from '../spec-change.ts'
@@ -53,6 +53,7 @@ async function prices(session: Session): Promise<number> {
     const shown = await session.get('policy.show', { site }).catch(() => undefined)
     const hourly = hourlyPrices(text, file, shown?.timeZone)
     if (session.has('dryRun')) {
+      await unless(['DAEMON_UNREACHABLE'], putPrices(session, site, hourly))
       await session.showItem(
         'hourly-price',
         hourly.map((price, hour) => ({ hour, price })),
@@ -69,7 +70,7 @@ async function prices(session: Session): Promise<number> {
 async function putPrices(session: Session, site: string | undefined, hourly: number[]) {
   const { version, written } = await session.get('policy.show', { site })
   const unit = session.text('unit') ?? written.prices?.unit ?? usage('--unit is missing: EUR/kWh, gCO2/kWh')
-  const params = { site, policy: { ...written, prices: { unit, hourly } } }
+  const params = { site, policy: { ...written, prices: { unit, hourly } }, dryRun: session.has('dryRun') }
   return session.get('policy.apply', { ...params, ifVersion: version }).catch((error: unknown) => {
     const { code, message } = envelopeOf(error, '')
     const isOlderPeer = code === 'UNSUPPORTED' || message.includes('ifVersion')

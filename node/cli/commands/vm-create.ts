@@ -139,10 +139,10 @@ export const vmCreate: Command = {
   ],
   examples: [
     ['vm create web --image debian:13', 'from the catalog, with a network and a password for its console'],
-    ['vm create web --image debian-12 --memory 2GiB --cpus 2', 'from flags'],
-    ['vm create web --image debian-12 --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
-    ['vm create web --image debian-12 --host crane', 'on this host'],
-    ['vm create web --image debian-12 --site auto', 'at the site that suits it best, saying why'],
+    ['vm create web --image debian:13 --memory 2GiB --cpus 2', 'from flags'],
+    ['vm create web --image debian:13 --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
+    ['vm create web --image debian:13 --host crane', 'on this host'],
+    ['vm create web --image debian:13 --site auto', 'at the site that suits it best, saying why'],
     ['vm create shop --disk 20GiB --cdrom debian-installer', 'to install a system from a disc'],
     ['vm create -f web.yaml', 'from a file'],
     ['vm create web2 -f web.yaml', 'another one like web, from the output of vm show web -o yaml'],
@@ -172,9 +172,9 @@ export async function create(session: Session, spec: object): Promise<number> {
   const queued = await enqueueCreation(session, spec, order)
   if (queued !== undefined) return queued
   if (!(await agreesToDownloads(session, { ...order, spec }))) return 1
-  const answered = await withImages(session, spec, (wanted) => {
+  const answered = await withImages(session, spec, (wanted, awaited) => {
     begun = session.io.nowMs()
-    return session.ask('vm.create', { spec: wanted, ...order }, ANSWER_MS)
+    return session.ask('vm.create', { spec: wanted, ...order, awaited }, ANSWER_MS)
   })
   if (typeof answered === 'number') return answered
   const { choice, host, name, site } = answered.value

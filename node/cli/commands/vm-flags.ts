@@ -25,7 +25,7 @@ export const MACHINE_FLAGS = {
     repeat: true,
   },
   forward: {
-    flags: '--forward <ports>',
+    flags: '-p, --forward <ports>',
     summary: 'port of the host that leads to the guest: 8022:22, 127.0.0.1:8080:80, 5353:53/udp',
     repeat: true,
   },

@@ -147,7 +147,7 @@ async function setOnce(
     }).filter(([, value]) => value !== undefined),
   )
   if (changesDisks(session)) changes['disks'] = await disksOf(session, await read())
-  if (Object.keys(changes).length === 0 && (!session.has('now') || session.has('dryRun')))
+  if (Object.keys(changes).length === 0 && !session.has('now'))
     usage('nothing to change', 'godwit vm set --help')
   const params = {
     name,
@@ -168,9 +168,15 @@ export async function sendChanges(
   params: { readonly name: string; readonly changes: object; readonly ifDigest?: string },
 ): Promise<number> {
   const dryRun = session.has('dryRun')
-  const changed = await withImages(session, params.changes, (changes) =>
+  const changed = await withImages(session, params.changes, (changes, awaited) =>
     session
-      .ask('vm.set', { ...params, changes, dryRun, ...(session.has('now') && { ifPluggable: true }) })
+      .ask('vm.set', {
+        ...params,
+        changes,
+        dryRun,
+        awaited,
+        ...(session.has('now') && { ifPluggable: true }),
+      })
       .catch((error: unknown) => unlessPullable(session, params.name, error)),
   )
   if (typeof changed === 'number') return changed

@@ -10,6 +10,7 @@ import { JOB_TIMEOUT } from './job.ts'
 import { MAP_BRIDGE, vmMove } from './vm-move.ts'
 import { enqueue, QUEUE_FLAGS, queueFor, showWaiting } from '../queue.ts'
 import { ANSWER_MS, showOrWatch } from '../output/watch.ts'
+import { unlessOlder } from '../failures.ts'
 
 export const VM_COMMANDS: readonly Command[] = [
   {
@@ -156,6 +157,7 @@ async function removeOne(session: Session): Promise<number> {
   const isForced = session.has('force')
   const waiting = await queueFor(session, name)
   if (waiting !== undefined && isDryRun) return enqueue(session, waiting, 'vm.delete', {})
+  if (isDryRun) await unlessOlder(session.get('vm.delete.plan', { name, force: isForced }))
   if (isDryRun || isForced) {
     const answered = await session.ask('vm.show', { name })
     if (isDryRun) await session.show('vm-detail', answered)

@@ -24,7 +24,7 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     ],
     examples: [
       ['volume create data --size 20GiB', 'a blank one'],
-      ['volume create old --image debian-12', 'with the content of an image'],
+      ['volume create old --image debian-13', 'with the content of an image'],
     ],
     timeout: '30s',
     run: create,

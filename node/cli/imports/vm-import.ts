@@ -114,9 +114,14 @@ async function watched<T>(session: Session, reading: Promise<T>, amount: () => s
 /** Prints the spec for --dry-run. It works without a peer, so that it can be run on the VM's old host. */
 async function showPlan(session: Session, source: Source, planned: Translated): Promise<number> {
   const { left, spec, written } = planned
+  let exit = 0
   const warnings = await rehearse(session, source, planned).then(
     () => [],
-    (error: unknown) => [`the import would fail: ${whyOfNameless(error) ?? envelopeOf(error, '').message}`],
+    (error: unknown) => {
+      // Without a peer, the dry run only translates the spec, which has succeeded.
+      if (session.peer !== '') exit = envelopeOf(error, '').exit
+      return [`the import would fail: ${whyOfNameless(error) ?? envelopeOf(error, '').message}`]
+    },
   )
   if (session.isText) {
     session.io.out((await yamlText(written)) + leftComments(left))
@@ -125,7 +130,7 @@ async function showPlan(session: Session, source: Source, planned: Translated): 
     const value = { name: spec.name, spec: written, leftBehind: left }
     await session.show('vm-import', { value, warnings, asOf: new Date(session.io.nowMs()).toISOString() })
   }
-  return 0
+  return exit
 }
 
 /**

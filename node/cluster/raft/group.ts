@@ -276,6 +276,14 @@ export class Group<State, Command> {
     return { code: 'FEATURE_OFF', feature: featureName(needed), group: this.name, lacking: lacks }
   }
 
+  /** Returns the answer that the log would give to a command now. The command is applied to a copy of the state. */
+  rehearse(command: Command): Outcome<unknown> {
+    const codec = this.#machine.command
+    const tooNew = this.lacks(levelOf(codec, codec.encode(command)))
+    if (tooNew !== undefined) return failed(tooNew)
+    return this.#machine.apply(structuredClone(this.state), command, this.level, this.#state.envelope.clockMs)
+  }
+
   change(change: ConfigurationChange, done: Done<void>): void {
     this.#ask(
       (outcome) => done(outcome.ok ? ok(undefined) : outcome),

@@ -8,7 +8,7 @@ import type { Routine } from '../../base/routine.ts'
 import { resolved, spelledOut, writtenOf } from '../../placement/policy/site-policy.ts'
 import type { Call } from '../../rpc/call.ts'
 import type { PolicyView } from '../../rpc/operations/balance.ts'
-import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { atNamedSite } from '../../toolkit/ask-site.ts'
 import { basedOn } from '../../state/basis.ts'
 import type { Context, Handlers } from './context.ts'
@@ -70,9 +70,10 @@ function* change(context: Context, params: Change, policy: Omit<Version, 'versio
   const isSame = policy.text === before.text
   const view = show(context, { ...policy, version: before.version + Number(!isSame) })
   const changed = changesOf(show(context, before).effective, view.effective)
-  if (isSame || dryRun) return { ...view, changed }
+  if (isSame) return { ...view, changed }
   const atMs = Math.floor(ports.clock.wallMs())
-  yield* proposeSite(context, { kind: 'site-policy', ...policy, ...read, atMs })
+  yield* changeSite(context, { kind: 'site-policy', ...policy, ...read, atMs }, dryRun)
+  if (dryRun) return { ...view, changed }
   yield* tryToCatchUp(context, 'site')
   const isApplied = (each: Version): boolean => each.text === policy.text && each.version > before.version
   const { version } = agreement.site.state.policies?.findLast(isApplied) ?? view

@@ -6,7 +6,7 @@ import { refuse } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { candidateOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
-import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findFleet, heardOf, survey, type SurveyedSite } from './survey.ts'
 import { showFleet } from './views.ts'
 import type { Context } from './context.ts'
@@ -32,8 +32,8 @@ export function* deleteFleet(
     if (why !== undefined) refuse({ code: 'FLEET_IN_USE', fleet: name, site: site.name, why })
   }
   const { sites: _, ...view } = showFleet(context, fleet)
+  yield* changeMesh(context, { kind: 'fleet-delete', name, newest: newestNumber(fleet) }, dryRun)
   if (dryRun) return view
-  yield* proposeMesh(context, { kind: 'fleet-delete', name, newest: newestNumber(fleet) })
   yield* tryToCatchUp(context, 'mesh')
   const isForgotten = (): boolean =>
     heardOf(context, name)

@@ -7,7 +7,7 @@ import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import { candidateOf, fleetNamed, fleetsOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
-import { proposeMesh } from '../../toolkit/logs.ts'
+import { changeMesh } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { survey } from './survey.ts'
 import type { Context } from './context.ts'
@@ -40,6 +40,7 @@ export function* takeStep(
   context: Context,
   fleet: MeshFleet,
   { sites = [], why = '', ...order }: Step,
+  dryRun = false,
 ): Routine {
   const { clock, events } = context.ports
   const { name, steps, wave } = fleet
@@ -53,7 +54,8 @@ export function* takeStep(
       why,
     },
   }
-  yield* proposeMesh(context, { kind: 'fleet-step', name, number, steps, ...order, ...cause })
+  yield* changeMesh(context, { kind: 'fleet-step', name, number, steps, ...order, ...cause }, dryRun)
+  if (dryRun) return
   const { step } = order
   const about = { fleet: name, revision: number }
   if (step === 'withdraw') events.record('revision-withdrawn', { ...about, sites: listed(sites) })

@@ -72,11 +72,9 @@ export const ROLLOUT_HANDLERS = {
     yield* fetchSiteTables(context)
     const fleet = findFleet(context, name)
     const { number } = candidateOf(fleet) ?? refuse({ code: 'NO_ROLLOUT', fleet: name })
-    if (!dryRun) {
-      const silent = survey(context, fleet).sites.filter((site) => resultOf(site, number) === 'silent').length
-      yield* takeStep(context, fleet, { step, silent })
-      yield* tryToCatchUp(context, 'mesh')
-    }
+    const silent = survey(context, fleet).sites.filter((site) => resultOf(site, number) === 'silent').length
+    yield* takeStep(context, fleet, { step, silent }, dryRun)
+    yield* tryToCatchUp(context, 'mesh')
     return withoutSites(showFleet(context, fleetNamed(context.agreement.mesh.state, name) ?? fleet))
   },
 

@@ -42,8 +42,6 @@ export const FLEET_ORDERS = {
     // `hold` is allowed even before the fleet's first rollout has reached the site.
     const before = order === 'hold' && fleetNamed(agreement.mesh.state, name) ? now() : find(context, name)
     yield* carryOut(context, call.params)
-    if (order === 'adopt' && !dryRun && placedIn(agreement.site.state, now()).length === 0)
-      refuse({ code: 'NOT_FOUND', what: 'vm', name })
     const { version } = now()
     yield* poll(REPORT_MS, () => version === before.version || now().version > version)
     return show(context, now())
@@ -57,6 +55,8 @@ function* carryOut(context: Context, { dryRun, name, order }: Params<'fleet.orde
     const newId = `${config.identity.site}-${newUlid(context.observation.time().nowMs, ports.dice)}`
     const next: Order = ORDERS[order]
     const entry = must(next(agreement.site.state, fleet, newId, entries === 0))
+    if (entry === undefined && order === 'adopt' && placedIn(agreement.site.state, fleet).length === 0)
+      refuse({ code: 'NOT_FOUND', what: 'vm', name })
     if (entry === undefined || dryRun) return
     if (entries === ENTRIES_MAX) refuse({ code: 'BUSY', vm: fleet.name, by: 'its update' })
     const outcome = yield* attempt(commitEntry(context, fleet, entry))

@@ -23,7 +23,7 @@ import { peersOfSite } from '../../state/mesh.ts'
 import { isTrusted } from '../../state/site-rights.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { votesOf } from '../mesh/raft-handlers.ts'
-import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeMesh, proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import {
   connectedOf,
   findPeer,
@@ -42,6 +42,7 @@ import { ASK_MS, findListed, findStored, INVENTORY, type Listed, NAMED_MAX } fro
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import { showTheft } from './stolen.ts'
 import type { Context, Handlers } from './context.ts'
+import type { MeshCommand } from '../../state/mesh-machine.ts'
 
 /** The timeout for new voters to catch up, maybe from a snapshot over a slow link, and to be promoted. */
 const HAND_OFF_MS = 60_000
@@ -83,6 +84,9 @@ export const DRAIN_AND_REMOVE = {
     if (stolenMs !== undefined) checkTheft(context, peer)
     const listed = yield* findListed(context, peer)
     if (!force) checkUnused(context, peer, listed)
+    if (!force) yield* checkVotes(context, peer)
+    const ending = { orphans: listed.vms.length, idle: !force, stolenMs }
+    if (dryRun) yield* changeMesh(context, removalOf(context, peer, ending), dryRun)
     if (!force && !dryRun) return yield* drainAndRemove(context, peer, listed)
     const stored = yield* listSoleCopies(context, peer)
     if (!force) return removalView(context, peer, listed, stored)
@@ -92,7 +96,7 @@ export const DRAIN_AND_REMOVE = {
     const unled = listed.site === 'leaderless' && hasNeighbours(context, peer) ? [`site/${peer.site}`] : []
     const view = removalView(context, peer, listed, stored)
     const stolen = stolenMs !== undefined && { stolen: showTheft(context, peer.id, stolenMs) }
-    if (!dryRun) yield* endAdmission(context, peer, { orphans: listed.vms.length, idle: false, stolenMs })
+    if (!dryRun) yield* endAdmission(context, peer, ending)
     return { ...view, leaderless: [...new Set([...sole, ...unled])], ...stolen }
   },
 
@@ -249,13 +253,17 @@ function checkUnused(context: Context, { id }: FoundPeer, { remains, vms, volume
   if (remains.length > 0) refuse({ code: 'LAST_COPIES', peer, copies: remains.slice(0, 8), why })
 }
 
-function* drainAndRemove(context: Context, peer: FoundPeer, listed: Listed): Routine<RemovalView> {
-  const { agreement, observation, ports } = context
-  const wasDraining = agreement.mesh.state.peers[peer.id]?.draining === true
+/** Refuses the removal of a voter that is not connected, because it cannot hand its votes over. */
+function* checkVotes(context: Context, peer: FoundPeer): Routine {
+  const { observation, ports } = context
   const groups = yield* findVotes(context, peer)
   const isConnected = peer.id === ports.transport.self || observation.liveness.reaches(peer.id)
   if (groups.length > 0 && !isConnected)
     refuse(votesHeld(context, peer, groups, `${uniqueNameOf(context, peer.id)} is not connected`))
+}
+
+function* drainAndRemove(context: Context, peer: FoundPeer, listed: Listed): Routine<RemovalView> {
+  const wasDraining = context.agreement.mesh.state.peers[peer.id]?.draining === true
   yield* drain(context, peer)
   // The drained peer gets no more VMs, so the check for VMs that follows is final.
   const removed = yield* attempt(removeDrained(context, peer, listed))
@@ -284,31 +292,29 @@ const removalView = (context: Context, peer: FoundPeer, listed: Listed, stored?:
   isComplete: stored !== undefined && listed.site === 'confirmed',
 })
 
-function* endAdmission(
-  context: Context,
+type Ending = { readonly orphans: number; readonly idle: boolean; readonly stolenMs?: number | undefined }
+
+const removalOf = (
+  { agreement, observation, ports }: Context,
   peer: FoundPeer,
-  {
-    orphans,
-    idle,
-    stolenMs,
-  }: { readonly orphans: number; readonly idle: boolean; readonly stolenMs?: number | undefined },
-): Routine {
-  const { agreement, ports, removal } = context
+  { orphans, idle, stolenMs }: Ending,
+): MeshCommand => ({
+  kind: 'peer-remove',
+  peer: peer.id,
+  nowMs: observation.time().nowMs,
+  orphans,
+  ...(stolenMs !== undefined && { stolenMs }),
+  ...(agreement.mesh.level >= REMOVERS && { by: ports.transport.self }),
+  ...(agreement.mesh.level >= REMOVED_TOKENS && { revokes: true }),
+  ...(idle && agreement.mesh.level >= MOVES_ACROSS_RECOVERIES && { idle: true }),
+})
+
+function* endAdmission(context: Context, peer: FoundPeer, ending: Ending): Routine {
+  const { ports, removal } = context
   const { self } = ports.transport
   const isSelf = peer.id === self
   if (isSelf) removal.leaving()
-  const outcome = yield* attempt(
-    proposeMesh(context, {
-      kind: 'peer-remove',
-      peer: peer.id,
-      nowMs: context.observation.time().nowMs,
-      orphans,
-      ...(stolenMs !== undefined && { stolenMs }),
-      ...(agreement.mesh.level >= REMOVERS && { by: self }),
-      ...(agreement.mesh.level >= REMOVED_TOKENS && { revokes: true }),
-      ...(idle && agreement.mesh.level >= MOVES_ACROSS_RECOVERIES && { idle: true }),
-    }),
-  )
+  const outcome = yield* attempt(proposeMesh(context, removalOf(context, peer, ending)))
   if (isSelf) removal.answered(outcome)
   must(outcome)
 }

@@ -4,7 +4,7 @@ import { levelOf, SITE_RIGHTS } from '../../../protocols/features.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { siteCommand } from '../../state/site-machine.ts'
-import { proposeSite } from '../../toolkit/logs.ts'
+import { changeSite, proposeSite } from '../../toolkit/logs.ts'
 import { findImage, usersOf } from './catalog.ts'
 import { describeOwner } from './store/references.ts'
 import { isOlder, nameOf, versionsOf } from './store/versions.ts'
@@ -74,8 +74,11 @@ export const IMAGE_NAMES = {
     const usedBy = [...new Set(versions.flatMap((each) => [...(users.get(each.image) ?? [])]))]
     const references = retention.references()
     const kept = [...new Set(versions.flatMap((each) => references.get(each.image) ?? []).map(describeOwner))]
-    if (!params.dryRun)
-      yield* proposeSite(context, { kind: 'image-rename', name: nameOf(name), ...(isOne && { image }) })
+    yield* changeSite(
+      context,
+      { kind: 'image-rename', name: nameOf(name), ...(isOne && { image }) },
+      params.dryRun,
+    )
     return { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
   },
 } satisfies Handlers

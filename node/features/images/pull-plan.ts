@@ -13,7 +13,7 @@ import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { PlanView } from '../../rpc/views.ts'
 import { namingPeers } from '../../toolkit/lookup.ts'
 import { readManifest } from './store/stored-chunks.ts'
-import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
+import { asCandidates, holdersOf, nameOfPulled, sourcesOf } from './pull.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -24,6 +24,7 @@ export const PULL_PLAN = {
   *'image.plan'(context, { params }) {
     const only = sourcesOf(context, params.from)
     const found = yield* searchImage(context, params.name)
+    if (params.as !== undefined) yield* nameOfPulled(context, found, params.as)
     const candidates = only.length > 0 ? asCandidates(context, only) : yield* findCandidates(context, found)
     return viewOf(context, found, yield* planPull(context, found, candidates, only))
   },

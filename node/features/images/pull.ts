@@ -30,15 +30,10 @@ import type { Context, Handlers } from './context.ts'
 
 export const IMAGE_PULL = {
   *'image.pull'(context, { params }) {
-    const { agreement, config } = context
     const sources = sourcesOf(context, params.from)
-    const { container, image, name, project, site } = yield* searchImage(context, params.name)
-    if (container !== undefined) refuseIf(agreement.site.lacks(RUNTIMES))
-    const newName = params.as || name
-    const isNamed =
-      agreement.site.state.images[newName]?.image === image ||
-      (isOlder(newName) && site === config.identity.siteName)
-    if (newName !== '' && !isNamed) yield* checkName(context, newName, false)
+    const found = yield* searchImage(context, params.name)
+    const { container, image, project, site } = found
+    const newName = yield* nameOfPulled(context, found, params.as)
     const order = {
       image,
       site,
@@ -51,6 +46,22 @@ export const IMAGE_PULL = {
     return yield* startJob(context, termsOf(order), (job) => pull(context, job, order))
   },
 } satisfies Handlers
+
+/** Returns the name that a pulled image gets at this site, or refuses the pull if the site cannot name it so. */
+export function* nameOfPulled(
+  context: Context,
+  { container, image, name, site }: FoundImage,
+  as: string,
+): Routine<string> {
+  const { agreement, config } = context
+  if (container !== undefined) refuseIf(agreement.site.lacks(RUNTIMES))
+  const newName = as || name
+  const isNamed =
+    agreement.site.state.images[newName]?.image === image ||
+    (isOlder(newName) && site === config.identity.siteName)
+  if (newName !== '' && !isNamed) yield* checkName(context, newName, false)
+  return newName
+}
 
 /**
  * Resolves the peers given by --from.

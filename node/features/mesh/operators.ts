@@ -2,7 +2,7 @@
  * Manages remote operators, who work from machines that run no peer: creates their tokens, admits them, and lists them.
  * Admissions are replicated in the mesh's group, so an admitted operator may use every peer.
  */
-import { FLEETS, SITE_RIGHTS } from '../../../protocols/features.ts'
+import { SITE_RIGHTS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -14,7 +14,7 @@ import { basedOn } from '../../state/basis.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import { projectNamed } from '../../state/projects.ts'
 import { ALL_RIGHTS, describeRights, type Scope, withRights } from '../../state/rights.ts'
-import { proposeMesh, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeMesh, proposeMesh, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, namingPeers } from '../../toolkit/lookup.ts'
 import { admissionMs } from './join-listener.ts'
 import { agreedAge } from './show.ts'
@@ -86,16 +86,16 @@ function* setRights(context: Context, asked: Params<'operator.set'>): Routine<Op
     ...(asked.scope ?? { ...(project && { project }), ...(site && { site }) }),
   }
   const end = asked.forMs === undefined ? {} : endOf(context, asked)
-  if (asked.dryRun) refuseIf(mesh.lacks(FLEETS))
-  else {
-    const basis = basedOn(mesh, mesh.state.operators?.[known.id]?.rights)
-    yield* proposeMesh(context, {
-      kind: 'operator-set',
-      operator: known.id,
-      ...withRights(rights),
-      ...end,
-      ...basis,
-    })
+  const basis = basedOn(mesh, mesh.state.operators?.[known.id]?.rights)
+  const command = {
+    kind: 'operator-set',
+    operator: known.id,
+    ...withRights(rights),
+    ...end,
+    ...basis,
+  } as const
+  yield* changeMesh(context, command, asked.dryRun)
+  if (!asked.dryRun) {
     context.ports.events.record('operator-set', { operator: known.name, rights: describeRights(rights) })
     yield* tryToCatchUp(context, 'mesh')
   }

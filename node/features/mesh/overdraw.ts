@@ -4,7 +4,7 @@
  */
 import { QUIET } from '../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
 import { showSites } from './show.ts'
 import type { Handlers } from './context.ts'
@@ -19,7 +19,7 @@ export const SITE_OVERDRAFT = {
       refuse({ code: 'USAGE', why: `site ${site.name} has no monthly budget`, next: 'godwit site list' })
     const untilMs = forMs === 0 ? 0 : Math.round(ports.clock.wallMs()) + forMs
     const overdrawsUntil = forMs === 0 ? null : new Date(untilMs).toISOString()
-    if (!dryRun) yield* proposeMesh(context, { kind: 'site-overdraw', site: site.id, untilMs })
+    yield* changeMesh(context, { kind: 'site-overdraw', site: site.id, untilMs }, dryRun)
     return { ...site, budget: { ...site.budget, overdrawsUntil } }
   },
 } satisfies Handlers

@@ -322,12 +322,13 @@ function* transfer(
     ...namingPeers(context, { from: config.identity.peer, to: id }),
     term: group.status().term,
   })
-  if (dryRun || id === config.identity.peer) return view()
+  if (id === config.identity.peer) return view()
   // A leadership transfer to a silent voter is refused, because it would block writes and then fail.
   if (group.contact.isSilent(id)) {
     const afterMs = Math.round(group.contact.sinceMs(id) ?? 0)
     refuse({ code: 'PEER_UNREACHABLE', peer: heir, afterMs })
   }
+  if (dryRun) return view()
   const outcome = yield* attempt(waitFor((done) => group.transfer(member, done)))
   if (!outcome.ok && outcome.failure.code !== 'TIMEOUT') refuse(outcome.failure)
   // The leader is checked after the transfer, because another voter may have won the election.

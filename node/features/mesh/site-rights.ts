@@ -12,7 +12,7 @@ import { type MeshState, peersOfSite } from '../../state/mesh.ts'
 import { networksOf } from '../../state/networks.ts'
 import { isLimited, type Limits } from '../../state/site-rights.ts'
 import type { Site } from '../../toolkit/ask-site.ts'
-import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import { votesOf } from './raft-handlers.ts'
@@ -30,8 +30,8 @@ export const SITE_RIGHTS_HANDLERS = {
   *'site.limit'(context, { params: { dryRun, name } }) {
     const site = yield* findSubject(context, 'site limit', name)
     const loses = site === undefined ? [] : lossesOf(context, site)
+    yield* changeMesh(context, { kind: 'site-limit', ...(site && { site: site.id }) }, dryRun)
     if (dryRun) return { ...changeOf(context, site), loses }
-    yield* proposeMesh(context, { kind: 'site-limit', ...(site && { site: site.id }) })
     yield* tryToCatchUp(context, 'mesh')
     context.ports.events.record('site-rights', { site: site?.name ?? NEW_SITES, change: 'limited' })
     const voters = (): string[] => votersAt(context, site?.id ?? '')
@@ -49,8 +49,8 @@ export const SITE_RIGHTS_HANDLERS = {
       const why = `${site ? `site ${site.name} is` : 'new sites are'} trusted, with all rights`
       refuse({ code: 'USAGE', why, next: `godwit site limit ${site?.name ?? '--new'}` })
     }
+    yield* changeMesh(context, { kind: 'site-grant', ...(site && { site: site.id }), grant }, params.dryRun)
     if (params.dryRun) return changeOf(context, site)
-    yield* proposeMesh(context, { kind: 'site-grant', ...(site && { site: site.id }), grant })
     yield* tryToCatchUp(context, 'mesh')
     context.ports.events.record('site-rights', { site: site?.name ?? NEW_SITES, change })
     return changeOf(context, site)

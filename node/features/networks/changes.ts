@@ -12,7 +12,7 @@ import type { NetworkChange } from '../../rpc/operations/network-access.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
 import { ask } from '../../toolkit/ask.ts'
-import { catchUp, proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
+import { catchUp, changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { findNetwork } from './networks.ts'
 import type { Context, Handlers } from './context.ts'
@@ -100,7 +100,6 @@ export function* commit(context: Context, change: Change): Routine<NetworkChange
     failed: [],
     notes: [...notes],
   }
-  if (dryRun) return answer
   const opener = command.kind === 'way-open' ? command.host : undefined
   const users = [
     opener,
@@ -108,7 +107,8 @@ export function* commit(context: Context, change: Change): Routine<NetworkChange
     ...routing.cardsOf(network.id).flatMap(({ host, to }) => [host, to]),
   ]
   const hosts = Object.keys(agreement.mesh.state.peers).filter((peer) => users.includes(peer))
-  yield* proposeMesh(context, command)
+  yield* changeMesh(context, command, dryRun)
+  if (dryRun) return answer
   ports.events.record('network-changed', { network: network.name, change: text })
   yield* attempt(catchUpAfterCommit(context))
   const confirm = (peer: PeerId) =>

@@ -19,7 +19,7 @@ import {
 import { inProject } from '../../state/projects.ts'
 import { askEachSite, type Site, sitesWithPeers } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
-import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { canAsk, connectedOf, findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { networksIn } from './addresses.ts'
 import { isOnNetwork } from '../../state/site-rights.ts'
@@ -55,8 +55,8 @@ export const NETWORK_HANDLERS = {
     must(applyMesh(trial, command))
     const network = () => (agreement.mesh.state.networks?.[id] ?? trial.networks[id]) as MeshNetwork
     const unchecked = yield* checkLans(context, given.subnet)
+    yield* changeMesh(context, command, dryRun)
     if (dryRun) return { ...showNetwork(context, network()), unchecked, unserved: [] }
-    yield* proposeMesh(context, command)
     ports.events.record('network-created', { network: given.name, subnet: given.subnet })
     const unserved = yield* untilServed(context, network)
     return { ...showNetwork(context, network()), unchecked, unserved }
@@ -68,8 +68,8 @@ export const NETWORK_HANDLERS = {
     const { silent, vms } = yield* findUsers(context, name)
     if (vms.length > 0 || (silent.length > 0 && !force))
       refuse({ code: 'NETWORK_IN_USE', network: name, vms, silent })
+    yield* changeMesh(context, { kind: 'network-delete', id }, dryRun)
     if (dryRun) return shown
-    yield* proposeMesh(context, { kind: 'network-delete', id })
     context.ports.events.record('network-deleted', { network: name })
     return shown
   },

@@ -9,7 +9,7 @@ import { relabelled } from '../../state/site-commands/hosts.ts'
 import type { SiteState } from '../../state/site.ts'
 import { fellowsOf } from '../../state/ties.ts'
 import { askSite } from '../../toolkit/ask-site.ts'
-import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findPeer, type FoundPeer } from '../../toolkit/lookup.ts'
 import { hostsWithoutLoad } from './reachable-hosts.ts'
 import { warningOf } from './rule-checks.ts'
@@ -53,11 +53,9 @@ function* label(
     .filter((key) => !Object.hasOwn(host.labels, key))
     .map((key) => `${name} has no label ${key}`)
   const broken = yield* runSearch(newBreaches(context, { ...host, labels }))
-  if (!dryRun) {
-    yield* proposeSite(context, { kind: 'host-label', host: id, set, remove })
-    // This peer catches up, because the operator's next command reads the labels from its copy of the log.
-    yield* tryToCatchUp(context, 'site')
-  }
+  yield* changeSite(context, { kind: 'host-label', host: id, set, remove }, dryRun)
+  // This peer catches up, because the operator's next command reads the labels from its copy of the log.
+  if (!dryRun) yield* tryToCatchUp(context, 'site')
   return { id, name, site, labels, warnings: [...unknown, ...broken].slice(0, WARNINGS_MAX) }
 }
 

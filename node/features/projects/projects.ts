@@ -12,7 +12,7 @@ import type { MeshState } from '../../state/mesh.ts'
 import { type Project, projectNamed, projectsOf, RESOURCES } from '../../state/projects.ts'
 import { freeVolumesOf, membersOf, totalOf } from '../../state/quotas.ts'
 import { askEachSite } from '../../toolkit/ask-site.ts'
-import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
@@ -49,8 +49,8 @@ export const PROJECT_HANDLERS = {
       .map(({ site, vms }) => `${vms > 0 ? 'VMs' : 'volumes'} at ${site}`)
     const silent = force ? [] : detail.silent.slice(0, NAMED_MAX)
     if (users.length + silent.length > 0) refuse({ code: 'PROJECT_IN_USE', project: name, users, silent })
+    yield* changeMesh(context, command, dryRun)
     if (dryRun) return detail
-    yield* proposeMesh(context, command)
     context.ports.events.record('project-deleted', { project: name })
     return detail
   },
@@ -74,8 +74,8 @@ type QuotaCommand = Extract<MeshCommand, { kind: 'project-create' | 'project-set
 
 function* change(context: Context, command: QuotaCommand, dryRun: boolean): Routine<ProjectDetail> {
   const shown = showProject(yield* rehearse(context, command), command.name)
+  yield* changeMesh(context, command, dryRun)
   if (dryRun) return { ...(yield* gatherDetail(context, shown)), behind: [] }
-  yield* proposeMesh(context, command)
   const quota = RESOURCES.map((each) => `${each} ${shown.quota[each] ?? 'unlimited'}`).join(', ')
   context.ports.events.record('project-set', { project: command.name, quota })
   return yield* gatherDetail(context, shown, true)

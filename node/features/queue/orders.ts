@@ -19,7 +19,7 @@ import { namesSigners } from '../../state/signers.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { refusesEntry } from '../../toolkit/closed-guests.ts'
-import { proposeMesh, proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeMesh, proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { refusesUnsigned } from '../fleets/rules/signed.ts'
 import { checkConverted } from '../images/converted.ts'
 import { changeAtLeader } from '../vms/changes.ts'
@@ -53,16 +53,16 @@ export const QUEUE_ORDERS = {
       order,
     }
     const job = jobOf(context, { ...entry, isTaken: false })
-    if (dryRun) return job
     // An unsigned command is refused at once, because the site would refuse it days later.
-    if (params.signature === undefined && namesSigners(agreement.mesh.state, entry.site))
+    if (!dryRun && params.signature === undefined && namesSigners(agreement.mesh.state, entry.site))
       refuse({ code: 'SIGNATURE_NEEDED', what: 'a queued command', site: params.site, why: 'unsigned' })
     const claims = (params.images ?? []).map((each) => ({
       ...each,
       name: `${each.site}/${each.name.split('/').at(-1)}`,
     }))
     yield* checkConverted(context, claims)
-    yield* proposeMesh(context, { kind: 'queue-add', ...entry })
+    yield* changeMesh(context, { kind: 'queue-add', ...entry }, dryRun)
+    if (dryRun) return job
     ports.events.record('command-queued', { job: id, name: vm, command: job.phase })
     // This peer catches up, because the operator's next command looks for the job in its copy of the log.
     yield* tryToCatchUp(context, 'mesh')

@@ -114,9 +114,14 @@ function* order(
 ): Routine<Answer<'peer.wake'>> {
   const { clock, dice } = context.ports
   const answer = { peer: peer.name, site: peer.site, steps }
-  const known = params.dryRun ? '' : knownJob(context, peer.id, does, params.step)
-  if (known !== undefined) return { job: known, ...answer }
+  const known = knownJob(context, peer.id, does, params.step)
+  if (known !== undefined) return { job: params.dryRun ? '' : known, ...answer }
   const job = { id: params.step ?? newUlid(clock.wallMs(), dice), does, why: params.why ?? '' }
-  yield* commit(context, { kind: 'sleep-order', host: peer.id, job, isSilent: isSilent(context, peer.id) })
+  const command = { kind: 'sleep-order', host: peer.id, job, isSilent: isSilent(context, peer.id) } as const
+  if (params.dryRun) {
+    must(context.agreement.site.rehearse({ ...command, atMs: Math.floor(clock.wallMs()) }))
+    return { job: '', ...answer }
+  }
+  yield* commit(context, command)
   return { job: job.id, ...answer }
 }

@@ -38,7 +38,7 @@ import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { learnAbilities, type AbilitiesByHost } from '../placement/host-abilities.ts'
 import { checkNewRules } from '../placement/rule-checks.ts'
 import { whyNotAutomatic } from './automatic-failover.ts'
-import { freeVolumeIn, imageNamed, originsIn } from './creation.ts'
+import { freeVolumeIn, imageNamed, originsIn, standIns } from './creation.ts'
 import { askForPoolRoom, checkPoolRoom } from './pool-room.ts'
 import { showVm } from './list.ts'
 import { shownSpec } from './show.ts'
@@ -197,6 +197,7 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
     before.protect ?? siteRule(context.agreement.site.state.protect),
   )
   if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
+  const awaited = standIns(params, written)
   const facts: DiskFacts = {
     shown,
     newestImage: params.newestImage,
@@ -206,7 +207,7 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
     volume,
     present: disks?.spec === vm.spec ? disks.state : undefined,
     image(name) {
-      const { image, bytes } = imageNamed(images, name)
+      const { image, bytes } = imageNamed(images, name, awaited)
       return { image, bytes }
     },
   }
@@ -217,7 +218,9 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
       : written,
   )
   // The spec is serialized and parsed again, which puts its keys in the order of a stored spec.
-  const spec = specOf({ spec: writeSpec(must(withMarks(changed, { ...originsIn(images), before, volume }))) })
+  const spec = specOf({
+    spec: writeSpec(must(withMarks(changed, { ...originsIn(images, awaited), before, volume }))),
+  })
   if ((spec.machine ?? 1) === 1 && spec.disks.some(({ slot }) => slot !== undefined))
     refuse({
       code: 'USAGE',
@@ -268,10 +271,6 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   if (missing !== undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: missing })
   const isRenamed = spec.name !== vm.name
   const dependents = isRenamed ? must(renamedInDependents(agreement.site.state, vm, spec.name)) : []
-  if (params.dryRun) {
-    refuseIf(whyNoAddresses(context, { ...vm, spec: text }))
-    return { answer }
-  }
   // A site with a peer of an older release refuses the field `dependents`, so it can rename only a VM that no other VM
   // depends on.
   const isAsked = dependents.length > 0 || (isRenamed && agreement.site.level >= RENAMED_DEPENDENCIES)
@@ -282,7 +281,10 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
     spec: text,
     ...(isAsked && { dependents: true }),
   } as const
-  return { answer, command }
+  if (!params.dryRun) return { answer, command }
+  refuseIf(whyNoAddresses(context, { ...vm, spec: text }))
+  must(agreement.site.rehearse(command))
+  return { answer }
 }
 
 export function siteRefuses(

@@ -51,6 +51,7 @@ import { createElsewhere, siteAsked } from './create-away.ts'
 import { missingProtection, specWarnings } from './spec-warnings.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
+import { isContainer } from '../../vm/runtimes.ts'
 
 type Order = {
   /** The id of the new VM. A caller may choose it beforehand, so that a retry creates no second VM. */
@@ -116,14 +117,23 @@ export const VM_CREATION = {
   },
 } satisfies Handlers
 
-/** @param foreign The images of other sites, under the names that the spec uses for them. */
+/** @param ofOthers The images of other sites, under the names that the spec uses for them. */
 export function* createNew(
   context: Context,
-  { dryRun, extendsRule, host, queued, spec: written, start }: Params<'vm.create'> & Pick<Order, 'queued'>,
-  foreign: readonly SiteImage[],
+  {
+    awaited,
+    dryRun,
+    extendsRule,
+    host,
+    queued,
+    spec: written,
+    start,
+  }: Params<'vm.create'> & Pick<Order, 'queued'>,
+  ofOthers: readonly SiteImage[],
   id?: VmId,
 ): Routine<Created> {
   const { state } = context.agreement.site
+  const foreign = [...ofOthers, ...standIns({ awaited, dryRun }, written)]
   const rule = extendsRule && { protect: { ...siteRule(state.protect), ...written.protect } }
   const bare = withoutDiskHistory({ ...written, ...rule })
   const volume = freeVolumeIn(context)
@@ -193,6 +203,7 @@ function* create(context: Context, order: Order): Routine<Created> {
   try {
     if (dryRun) {
       refuseIf(whyNoAddresses(context, vm))
+      must(agreement.site.rehearse(entry))
       return answer
     }
     if (userData !== undefined) yield* ask(context, host, 'user-data.keep', { name: id, userData })
@@ -253,6 +264,15 @@ function hostOfSite(context: Context, typed: string): PeerId {
 const LISTED_ID_LENGTH = 12
 
 const NO_IMAGE = { image: BLANK.image, name: 'blank', bytes: BLANK.bytes, dataBytes: 0 }
+
+/** Returns stand-ins for the images that the real command would download first, so that a dry run can check the rest. */
+export function standIns(
+  { awaited = [], dryRun }: Pick<Params<'vm.create'>, 'awaited' | 'dryRun'>,
+  spec: NewSpec,
+): SiteImage[] {
+  const kind = isContainer(spec) && { container: { arch: spec.arch ?? 'x86-64' } }
+  return dryRun ? awaited.map((image) => ({ ...NO_IMAGE, ...image, ...kind })) : []
+}
 
 /** @throws GodwitError NOT_FOUND */
 export function imageNamed(images: Catalog, name: string, foreign: readonly SiteImage[] = []): SiteImage {

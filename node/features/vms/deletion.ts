@@ -11,7 +11,7 @@ import { standbyOf } from '../../state/pair-status.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { recordNamed, volumesOf } from '../../state/volumes.ts'
 import { atSite, SETTLE_MS } from '../../toolkit/forwarding.ts'
-import { proposeSite } from '../../toolkit/logs.ts'
+import { changeSite, proposeSite } from '../../toolkit/logs.ts'
 import { isHostLost, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -42,6 +42,17 @@ export const VM_DELETION = {
     yield* cancelForLostSource(context, vm)
     yield* proposeSite(context, { kind: 'vm-delete', vm: id, force: true })
     return { id, name, waitsFor: '' }
+  },
+
+  /** Makes the checks of `vm.delete`. It is a request of its own, so that viewers may ask it. */
+  *'vm.delete.plan'(context, call) {
+    const vm = yield* atSite(context, call)
+    const force = call.params.force && needsForce(context, vm)
+    if (!force) refuseIf(whyVolumesLost(context, vm) ?? whyStranded(context, vm))
+    // A forced deletion first cancels the VM's move, which a rehearsal cannot do.
+    if (!force || vm.move === undefined)
+      yield* changeSite(context, { kind: 'vm-delete', vm: vm.id, ...(force && { force }) }, true)
+    return { id: vm.id, name: vm.name }
   },
 } satisfies Handlers
 

@@ -10,7 +10,7 @@ import { DEFAULT_PROJECT } from '../../state/projects.ts'
 import { applySite, type SiteCommand } from '../../state/site-machine.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import { holderOf } from '../../state/volumes.ts'
-import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import { DEFAULT_VOLUME_MIB } from '../../vm/volume-disks.ts'
 import {
@@ -110,8 +110,8 @@ function* commit(
   refuseIf(context.agreement.site.lacks(RUNTIMES))
   const vm = holderOf(state, view.name)
   must(applySite({ ...state, vms: { ...state.vms, ...(vm && { [vm.id]: { ...vm } }) } }, command))
+  yield* changeSite(context, command, dryRun)
   if (dryRun) return view
-  yield* proposeSite(context, command)
   const event = command.kind === 'volume-create' ? 'volume-created' : 'volume-deleted'
   context.ports.events.record(event, { volume: view.name })
   return view

@@ -98,7 +98,10 @@ export const IMAGES = {
     changes: false,
   },
   'image.plan': {
-    params: named.extend({ from: sources }),
+    params: named.extend({
+      from: sources,
+      as: z.string().max(NAME_LENGTH_MAX).optional().describe('also check this name, as image.pull does'),
+    }),
     answer: planView,
     kind: 'image-plan',
     changes: false,

@@ -1,6 +1,6 @@
 /** The form of an operation's row, and the parameters that several operations share. */
 import { z } from 'zod'
-import { CHECK_LENGTH_MAX, CHECKS_MAX, SOURCES_MAX } from '../../../protocols/limits.ts'
+import { CHECK_LENGTH_MAX, CHECKS_MAX, DISKS_MAX, SOURCES_MAX } from '../../../protocols/limits.ts'
 import { RATE_BYTES_PER_S_MAX, RATE_BYTES_PER_S_MIN } from '../../../protocols/rate/schedule.ts'
 import { isCheck } from '../../vm/check-text.ts'
 import type { GroupName } from '../../state/genesis.ts'
@@ -126,6 +126,12 @@ export const startsJob = { answer: job, kind: 'job-started', changes: true } as 
 /** The shared fields of operations that any peer accepts, and that the VM's site or host answers. */
 export const onVm = { askers: 'mesh', passed: vmById, foundIn: ['site'] } as const
 export const changesVm = { ...onVm, changes: true, shownBy: 'godwit vm show' } as const
+
+export const awaited = z
+  .array(z.strictObject({ name: typedName, bytes: z.int().min(0) }))
+  .max(DISKS_MAX)
+  .optional()
+  .describe('images that the site lacks, and that a dry run takes as downloaded')
 
 /** The type that each table of operations satisfies. */
 export type Rows = Record<string, Operation>

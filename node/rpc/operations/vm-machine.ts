@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { protection, ruleChange } from '../../vm/spec-protection.ts'
 import { withSite } from '../views.ts'
-import { changesVm, flag, named, nothing, type Rows } from './row.ts'
+import { awaited, changesVm, flag, named, nothing, type Rows } from './row.ts'
 
 const abilities = z.object({
   machines: z.array(z.number()).describe('layouts of virtual machines'),
@@ -40,6 +40,7 @@ export const VM_MACHINE = {
         .record(z.string().max(64), z.unknown())
         .describe('merge patch (RFC 7396) for the spec: null removes a key'),
       dryRun: flag,
+      awaited,
       sidecar: z.string().max(32).optional().describe('the sidecar that `newestImage` means'),
       newestImage: z
         .literal(true)

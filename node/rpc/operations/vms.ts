@@ -5,6 +5,7 @@ import { newSpec, vmSpec } from '../../vm/spec-checks.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
 import { interfaceName } from '../../base/config/interface-name.ts'
 import {
+  awaited,
   bwlimit,
   changesVm,
   checkTexts,
@@ -146,6 +147,7 @@ export const VMS = {
       extendsRule: z.literal(true).optional().describe("the spec's `protect` adds to the rule of its site"),
       start: z.boolean().default(true),
       dryRun: flag,
+      awaited,
     }),
     answer: z.object({
       id: z.string(),
@@ -178,6 +180,13 @@ export const VMS = {
     kind: 'vm-deleted',
     ...changesVm,
     isRepeatable: true,
+  },
+  'vm.delete.plan': {
+    params: named.extend({ force: flag }),
+    answer: z.object({ id: z.string(), name: z.string() }),
+    kind: 'vm-deleted',
+    changes: false,
+    ...onVm,
   },
   'vm.move-batch': {
     params: moveParams.omit({ name: true, after: true }).extend({
