@@ -1,14 +1,14 @@
 /** What pages written by hand point at is there: files, headings, and the tests that hold a promise. */
-import { existsSync, globSync, readFileSync } from 'node:fs'
+import { existsSync, globSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import test from 'ava'
 import { GLOBAL_OPTIONS, LIST_OPTIONS } from '../../node/cli/command.ts'
 import { COMMANDS } from '../../node/cli/commands.ts'
-import { argumentsOn, PAGES } from './page-commands.ts'
+import { argumentsOn, commandsOf } from './page-steps.ts'
+import { misfits } from './situation.ts'
+import { PAGES, read, ROOT, situationFile, situationOf } from './written-pages.ts'
 
-const root = join(import.meta.dirname, '../..')
-const read = (path: string): string => readFileSync(join(root, path), 'utf8')
-const pages = globSync(['*.md', 'docs/**/*.md'], { cwd: root }).sort()
+const pages = globSync(['*.md', 'docs/**/*.md'], { cwd: ROOT }).sort()
 
 /** As GitHub makes them. */
 const anchorsOf = (text: string): string[] =>
@@ -28,7 +28,7 @@ function faultsOf(page: string): string[] {
     if (/^https?:/.test(target)) return []
     const [path = '', anchor] = target.split('#')
     const file = path === '' ? page : join(dirname(page), path)
-    if (!existsSync(join(root, file))) return [`${target}: no such file`]
+    if (!existsSync(join(ROOT, file))) return [`${target}: no such file`]
     const missing = anchor !== undefined && !anchorsOf(read(file)).includes(anchor)
     return missing ? [`${target}: no such heading`] : []
   })
@@ -41,8 +41,8 @@ test('every page is linked from the readme, or from a page that is', (t) => {
     reached.add(page)
     for (const [, target = ''] of read(page).matchAll(/\]\(([^)\s#]+)/g)) {
       const at = join(dirname(page), target)
-      const index = existsSync(join(root, at, 'README.md')) ? join(at, 'README.md') : at
-      if (existsSync(join(root, index))) visit(index)
+      const index = existsSync(join(ROOT, at, 'README.md')) ? join(at, 'README.md') : at
+      if (existsSync(join(ROOT, index))) visit(index)
     }
   }
   visit('README.md')
@@ -64,11 +64,11 @@ test('files and folders that architecture.md names exist', (t) => {
   const text = read('docs/internals/architecture.md')
   const named = [...text.matchAll(/`((?:protocols|storage|migration|node|simulator|test)\/[\w./-]*)`/g)]
   t.true(named.length > 30)
-  for (const [, path = ''] of named) t.true(existsSync(join(root, path)), `${path}: no such file`)
+  for (const [, path = ''] of named) t.true(existsSync(join(ROOT, path)), `${path}: no such file`)
 })
 
 test('every godwit command of the hand-written pages exists, with the options that it is given', (t) => {
-  const commands = PAGES.flatMap(argumentsOn)
+  const commands = PAGES.map(read).flatMap(argumentsOn)
   t.true(commands.length > 50)
   for (const typed of commands) {
     const command = COMMANDS.filter(({ name }) => `${typed} `.startsWith(`${name} `))
@@ -85,4 +85,11 @@ test('every godwit command of the hand-written pages exists, with the options th
     for (const flag of typed.replace(/ -- .*/, '').match(/(?<= )--?[a-z][a-z-]*/g) ?? [])
       t.true(known.includes(flag), `godwit ${typed}: ${flag}`)
   }
+})
+
+test('every situation has a page, and names only commands of that page', (t) => {
+  for (const file of globSync('test/docs/situations/*.yaml', { cwd: ROOT }))
+    t.true(PAGES.map(situationFile).includes(file), `${file} has no page`)
+  for (const page of PAGES)
+    t.notThrows(() => t.deepEqual(misfits(situationOf(page), commandsOf(read(page))), [], page), page)
 })

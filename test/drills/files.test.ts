@@ -1,15 +1,29 @@
-/** The examples of the pages on files and fleets, typed at a follower of real peers; then a site that is down, and one of an older version. */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+/** Applies files and a fleet at a follower of real peers: with a limited site, a site that is down, and a site of an older version. */
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { GroupView } from '../../node/rpc/views.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
-import { commandsOf, withoutComment } from '../docs/page-commands.ts'
 import { importGuest } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
 import { launcherOf, SECOND } from '../upgrade/released.ts'
 
-const PAGES = ['docs/guides/apply.md', 'docs/guides/fleets.md']
+const COMMANDS = [
+  'diff -f mesh',
+  'apply -f mesh',
+  'schema > mesh/godwit.schema.json',
+  'token create --site hill --limited',
+  'diff -f shops',
+  'apply -f shops --wait',
+  'fleet status till',
+  'vm create trial --template shops/till.yaml --param till=9999',
+  'fleet list',
+  'fleet status till --wait',
+  'fleet sites --filter state!=current -o csv',
+  'fleet history till',
+  'fleet show till --site hill',
+  'fleet resume till --site hill',
+]
 const HOST = { driver: 'tcg', memoryMiB: 4_096 } as const
 
 function open(t: ExecutionContext) {
@@ -32,7 +46,7 @@ function open(t: ExecutionContext) {
   return { mesh, type, write }
 }
 
-test.serial('the examples work as they stand', async (t) => {
+test.serial('files are applied at a follower, also to a site that is limited or down', async (t) => {
   const { mesh, type, write } = open(t)
   const quay = await mesh.peer('quay', 'harbour', HOST)
   const heron = await mesh.peer('heron', 'harbour', HOST)
@@ -44,15 +58,8 @@ test.serial('the examples work as they stand', async (t) => {
       (await mesh.ask<GroupView[]>(peer, 'raft.list')).every(({ level }) => level === FEATURE_LEVEL),
     )
   await type(heron, 'site limit hill --yes')
-  for (const page of PAGES) {
-    const text = readFileSync(join(import.meta.dirname, '../..', page), 'utf8')
-    for (const [, path = '', content = ''] of text.matchAll(
-      /(?:Write|spreadsheet as) `(.*?)`.*?```\w+\n(.*?)```/gs,
-    ))
-      write(path, content)
-    for (const command of commandsOf(page))
-      await type(heron, withoutComment(command.text).replace('godwit ', ''))
-  }
+  cpSync(join(import.meta.dirname, '../fixtures/applied'), mesh.folder, { recursive: true })
+  for (const command of COMMANDS) await type(heron, command)
   await type(heron, 'site grant hill --trusted')
   await until('its rights', async () => (await mesh.try(mast, 'vm.show', { name: 'harbour/wiki' })).ok)
   for (const folder of ['mesh', 'shops']) await type(mast, `diff -f ${folder} --detailed-exitcode`)

@@ -11,6 +11,8 @@ import { ENV } from './namespaces.ts'
 export type Output = { readonly code: number; readonly out: string; readonly err: string }
 
 export type Machine = {
+  /** The process that holds the machine's mounts and its host name. */
+  readonly pid: number
   /** The prefix of a command that runs it there. */
   readonly prefix: readonly string[]
   spawn(...command: string[]): ChildProcessWithoutNullStreams
@@ -70,6 +72,7 @@ export async function openMachine(name: string, namespace: string, resolver: str
   const enter = [`--target=${holder.pid}`, '--uts', '--mount', '--wd', `--net=${network}`]
   const start: Machine['spawn'] = (...command) => spawn('nsenter', [...enter, ...command], { env: ENV })
   return {
+    pid: holder.pid as number,
     prefix: ['nsenter', ...enter],
     spawn: start,
     async sh(line) {

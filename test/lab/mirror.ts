@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { createReadStream, statSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:http'
+import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 
@@ -18,14 +18,17 @@ export class Mirror {
   /** By `host/path`: a text, or a file. */
   readonly files = new Map<string, string | { readonly file: string }>()
   readonly asked: string[] = []
-  readonly #server = createServer(({ url = '' }, response) => {
-    this.asked.push(url.slice(1))
-    const found = this.files.get(url.slice(1))
+  readonly #server = createServer(({ url = '' }, response) => this.answer(url.slice(1), response))
+
+  /** Answers a request for `host/path`. */
+  answer(path: string, response: ServerResponse): void {
+    this.asked.push(path)
+    const found = this.files.get(path)
     if (found === undefined) return void response.writeHead(404).end()
     if (typeof found === 'string') return void response.end(found)
     response.writeHead(200, { 'content-length': statSync(found.file).size })
     pipeline(createReadStream(found.file), response).catch(() => {})
-  })
+  }
 
   /** Writes a catalog that leads all makers here. */
   async open(catalog: string): Promise<void> {
