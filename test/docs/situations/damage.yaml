@@ -1,0 +1,2 @@
+# The disk is sound here. The page quotes the messages about damage as plain text.
+hosts: [quay]

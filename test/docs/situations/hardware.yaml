@@ -1,0 +1,8 @@
+hosts: [quay]
+before: lab iso windows-11.iso
+commands:
+  godwit vm create sensor --image debian:13 --arch arm64:
+    before: godwit vm stop desk --kill
+    lacks: an image for arm64; test/drills/hardware.test.ts runs such a VM
+  godwit vm set web --device printer:
+    lacks: a USB device; test/drills/devices.test.ts has one

@@ -1,0 +1,12 @@
+hosts: [quay, mast]
+guest: none
+commands:
+  godwit status -o wide:
+    before: lab until 'godwit status -o wide | grep "^traffic.for.*Raft"'
+    # The purposes are sorted by size, and the forecast appears after two minutes.
+    varies: (?<=traffic for:).*|no forecast yet|about .* month
+  godwit site list -c name,metered:
+    before: lab until 'godwit site overdraw harbour --dry-run'
+    eventually: true
+  godwit site overdraw harbour --for 2h:
+    eventually: true
