@@ -1,0 +1,10 @@
+hosts: [quay, heron]
+before: godwit vm create db --image debian-13 --memory 4GiB --cpus 2 --host quay
+commands:
+  godwit plan --even:
+    varies: \b(web|db)\b
+  godwit peer list -c name,vms:
+    before: lab until '[ $(godwit peer list --filter vms=1 -o name | wc -l) = 2 ]'
+  godwit policy test policy.yaml:
+    # The hosts need a moment to record their first load.
+    eventually: true

@@ -1,0 +1,16 @@
+hosts: [quay, heron]
+before: |
+  godwit vm stop web --kill
+  godwit vm set web --forward 8080:80
+  node -e 'net.createServer().listen(8080, "0.0.0.0", () => fs.writeFileSync("listens", ""))' >/dev/null 2>&1 &
+  lab until 'test -e listens'
+commands:
+  godwit vm start web:
+    - exit: 1
+    - eventually: true
+  godwit status:
+    - eventually: true
+    # The file with which heron tests its disk becomes a read-only mount.
+    - before: |
+        ssh heron 'cd /var/lib/godwit && touch probe && mount --bind -o ro probe probe'
+        lab until 'godwit status | grep EROFS'
