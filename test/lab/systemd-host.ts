@@ -36,7 +36,7 @@ export class Host {
     this.#machine = machine
   }
 
-  /** Installs the unit as docs/guides/install.md does. */
+  /** Installs the unit as docs/reference/rules/hosts.md does. */
   install(): void {
     const { root } = this.#machine
     symlinkSync('/opt/godwit/node/godwit.js', join(root, 'usr/local/bin/godwit'))

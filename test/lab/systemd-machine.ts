@@ -30,7 +30,7 @@ const POLL_MS = 20
 /** Killed processes leave their control group within milliseconds. */
 const SWEEPS = 100
 
-/** The drop-in from docs/guides/install.md (systemd.test.ts): Node 24 beside Godwit takes precedence over the system's. */
+/** The drop-in from docs/reference/rules/hosts.md (systemd.test.ts): Node 24 beside Godwit takes precedence over the system's. */
 export const DROP_IN =
   '[Service]\nEnvironment=PATH=/opt/godwit/node_modules/.bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n'
 

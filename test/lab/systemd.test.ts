@@ -34,7 +34,7 @@ test('the unit has the settings that leave guests alone', (t) => {
 
 test('the manual installs the drop-in that the lab tests', (t) => {
   const line = `'${DROP_IN.replaceAll('\n', '\\n')}'`
-  t.true(readFileSync(join(PROJECT, 'docs/guides/install.md'), 'utf8').includes(line))
+  t.true(readFileSync(join(PROJECT, 'docs/reference/rules/hosts.md'), 'utf8').includes(line))
 })
 
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0

@@ -60,7 +60,7 @@ async function main(host: Host): Promise<void> {
   assert.notEqual(second.peer, first.peer)
   print(`systemctl restart: main process ${second.peer}; VM running, guest ${guest.pids[1]} counts ${count}`)
 
-  // As a package does it when it was upgraded (docs/guides/upgrade.md).
+  // As a package does it when it was upgraded (docs/reference/rules/hosts.md).
   const retries = ['Restart=on-failure', 'RestartSec=10min', 'RestartPreventExitStatus=1 2 6']
   const properties = retries.map((each) => `--property=${each}`)
   await host.do(

@@ -1,0 +1,4 @@
+hosts: [quay]
+commands:
+  godwit diff -f mesh:
+    varies: 'check index: \d+'

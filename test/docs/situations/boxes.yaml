@@ -1,0 +1,13 @@
+hosts: [quay, mast]
+guest: none
+before: |
+  ssh root@mast godwit vm create db --image debian:13
+  ssh root@mast godwit vm protect db --replica harbour --rpo 30s
+commands:
+  godwit token create --replaces hill/mast --dry-run:
+    before: |
+      lab until 'godwit vm replica list | grep -q ^db'
+      lab until 'godwit raft list | grep -q site/hill'
+      lab unplug mast
+    eventually: true
+    seconds: 240

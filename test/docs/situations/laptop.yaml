@@ -1,0 +1,20 @@
+hosts: [quay]
+config:
+  mast: { capacity: { cpus: 8, memoryMiB: 16384, diskGiB: 500 } }
+# The host mast is the second mesh.
+before: ssh root@mast 'godwit init --site hill && systemctl start godwit'
+commands:
+  npm run package -- client:
+    lacks: the client package; test/drills/laptop.test.ts runs it
+  npm install -g ./dist/godwit-client-*.tgz:
+    lacks: the client package; test/drills/laptop.test.ts runs it
+  godwit login --name anna-laptop < token:
+    before: ssh root@quay cat token > token
+    eventually: true
+  godwit login lab < lab-token:
+    before: lab until 'ssh root@mast godwit token create --role operator --mesh > lab-token'
+    eventually: true
+  godwit --mesh default vm transfer web --to lab --start --yes:
+    seconds: 300
+  godwit --mesh lab vm list -c name,host,state:
+    before: godwit --mesh lab wait web --for running

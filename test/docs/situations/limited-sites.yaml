@@ -1,0 +1,13 @@
+sites: { harbour: [quay], hill: [mast], market: [stall] }
+before: godwit site limit market --yes
+commands:
+  godwit site list -c name,rights:
+    eventually: true
+  godwit vm stop harbour/web:
+    exit: 3
+  godwit peer remove market/stall --stolen --dry-run:
+    before: lab unplug stall
+  systemctl stop godwit:
+    before: |
+      lab until '! godwit peer list -o name | grep -q stall'
+      lab unplug quay

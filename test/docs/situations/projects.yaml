@@ -1,0 +1,7 @@
+hosts: [quay]
+commands:
+  godwit vm set checkout --cpus 2:
+    exit: 4
+  godwit usage --by project --since 7d -c project,cpu-hours,memory-gib-hours:
+    before: lab until 'godwit usage | grep -q retail'
+    varies: '\d+(\.\d+)?'

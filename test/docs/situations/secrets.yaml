@@ -1,0 +1,2 @@
+hosts: [quay, mast]
+before: echo example > pay.key

@@ -1,0 +1,15 @@
+hosts: [quay, mast]
+before: mkdir /mnt/usb
+commands:
+  ansible site_hill -i inventory -u debian -m ping:
+    lacks: the other program; test/drills/examples.test.ts runs it
+  skopeo copy --sign-by release@example.org oci:app:1 docker://registry.example.org/app:1:
+    lacks: the other program; test/drills/examples.test.ts runs it
+  systemctl enable --now godwit-apply.timer:
+    lacks: systemd; test/drills/examples.test.ts runs the service's commands
+  journalctl -u godwit-apply:
+    lacks: systemd; test/drills/examples.test.ts runs the service's commands
+  godwit image import web-seed /mnt/usb/web/disk0.qcow2:
+    before: ssh root@quay tar -C /mnt -c usb | tar -C /mnt -x
+  godwit vm replica list -c name,site,newest:
+    before: lab until 'godwit vm replica list | grep -q ^web'
