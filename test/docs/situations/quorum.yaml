@@ -17,7 +17,6 @@ commands:
       lab until '[ $(godwit raft health -c reachable 2>/dev/null | grep -c ^no) = 2 ]'
     exit: 4
     eventually: true
-    varies: heron|mast
   godwit raft recover --group mesh --dry-run:
     varies: entry \d+|heron|mast
   godwit raft list -c group,leader,voters --filter group=mesh:

@@ -21,7 +21,6 @@ commands:
       lab until 'godwit site recover harbour --to hill --dry-run'
     exit: 4
     eventually: true
-    varies: heron,? quay|quay,? heron
   godwit site recover harbour --to hill --dry-run:
     eventually: true
   godwit vm list -c name,site,host,state --filter site=hill:
