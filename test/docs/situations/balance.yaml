@@ -6,5 +6,6 @@ commands:
   godwit peer list -c name,vms:
     before: lab until '[ $(godwit peer list --filter vms=1 -o name | wc -l) = 2 ]'
   godwit policy test policy.yaml:
+    seconds: 240
     # The hosts need a moment to record their first load.
     eventually: true

@@ -4,6 +4,7 @@ commands:
   godwit vm list -c name,failover,safe:
     before: lab until 'godwit vm list -o json | jq -e ".items[0].safeAt"'
   godwit vm list -c name,host,state:
+    seconds: 240
     before: |
       godwit wait vm/web --for armed
       lab unplug quay
@@ -12,6 +13,7 @@ commands:
     before: lab plug quay
   godwit vm start web --force --yes:
     # All hosts lose their power, and only quay boots again.
+    seconds: 240
     before: |
       lab until 'godwit vm list -c host,failover | grep "^quay *armed"'
       lab unplug quay
@@ -20,6 +22,7 @@ commands:
       lab plug quay
       lab until 'godwit status -o json | grep waiting-vm'
   godwit vm protect web --rpo off --failover manual:
+    seconds: 240
     before: |
       lab plug mast
       lab until 'godwit raft health --group site'

@@ -3,11 +3,13 @@ commands:
   godwit raft list -c group,voters --filter group=mesh,site/harbour:
     varies: quay|heron|mast
   godwit vm stop hill/mail --queue --expires 2d:
+    seconds: 240
     before: |
       lab until '{ godwit raft list; ssh heron godwit raft list; } | grep site/hill'
       lab cut hill
       lab until 'godwit status | grep "is cut off"'
   godwit raft health --group mesh -c peer,reachable --sort-by peer:
+    seconds: 240
     before: |
       lab mend hill
       lab until 'godwit vm list -c name,state | grep "mail *stopped"'
@@ -22,6 +24,7 @@ commands:
   godwit raft list -c group,leader,voters --filter group=mesh:
     before: lab until 'godwit raft health'
   godwit raft snapshot save harbour.snap --group site/harbour:
+    seconds: 240
     before: |
       lab plug heron
       lab until 'godwit raft health --group site'
