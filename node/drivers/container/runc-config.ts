@@ -1,6 +1,6 @@
 /**
- * Builds a container's config.json for runc, which defines its confinement. docs/guides/containers.md describes the
- * same settings. The functions are pure.
+ * Builds a container's config.json for runc, which defines its confinement. docs/reference/rules/containers.md
+ * describes the same settings. The functions are pure.
  */
 import type { ContainerProcess } from '../../vm/container-process.ts'
 import { MIB } from '../../vm/disk-slots.ts'

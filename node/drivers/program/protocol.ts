@@ -1,6 +1,6 @@
 /**
- * Defines the requests to a driver program and its answers (docs/guides/driver-programs.md). Fields may be added, and
- * unknown fields are ignored.
+ * Defines the requests to a driver program and its answers (docs/reference/rules/containers.md). Fields may be added,
+ * and unknown fields are ignored.
  */
 import { z } from 'zod'
 import type { VmSpec } from '../../vm/spec.ts'

@@ -1,6 +1,5 @@
 hosts: [quay, heron]
-guest: none
-before: lab registry
+guest: small
 commands:
   godwit network show apps:
     eventually: true

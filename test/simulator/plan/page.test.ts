@@ -11,7 +11,7 @@ const fenced = (language: string): string[] =>
 test('every network of the page is valid, with the tables beside it', (t) => {
   const [sites = '', roundTrips = ''] = fenced('csv')
   const tables = { 'sites.csv': sites, 'round-trips.csv': roundTrips }
-  const [forty, mixed, pasted] = fenced('yaml').map((text) => readOf(text, tables))
+  const [forty, , mixed, pasted] = fenced('yaml').map((text) => readOf(text, tables))
   t.is(forty?.plan.sites.length, 40)
   t.is(mixed?.plan.sites.length, 5)
   t.deepEqual(
