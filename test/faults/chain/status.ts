@@ -143,7 +143,9 @@ async function obey(chain: Chain, reader: Host, problem: ProblemView): Promise<v
 async function warns(chain: Chain, host: Host, shop: Shop): Promise<boolean> {
   const status = await chain.ask(host, 'status')
   return (status?.problems ?? []).some(
-    (problem) => !PAST.has(problem.kind) && describe(problem).includes(shop),
+    // A drain says nothing about a harm.
+    (problem) =>
+      !PAST.has(problem.kind) && problem.kind !== 'drained-host' && describe(problem).includes(shop),
   )
 }
 

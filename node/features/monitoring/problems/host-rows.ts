@@ -109,7 +109,7 @@ const disk = (level: Level): Row<PeerView> => ({
 export const HOST_ROWS = {
   'silent-host': row<PeerView>({
     level: 'act',
-    // A drained host is assumed to be off for maintenance, so it is a problem only if a VM still needs it.
+    // A drained host is assumed to be off for maintenance, so its silence is a problem only if a VM still needs it.
     of: (known) =>
       known.peers.filter(
         (peer) => isOut(peer) && (!peer.draining || isNeeded(known, peer)) && isReachable(known, peer.site),
@@ -238,6 +238,20 @@ export const HOST_ROWS = {
     title: (peers) => `A check of the hardware does not pass on ${placesOf(peers)}`,
     text: ([peer]) => `${checksText(peer)}.`,
     ...remedy(forHostCheck),
+  }),
+  'drained-host': row<PeerView>({
+    level: 'watch',
+    isApart: true,
+    // A host that is failing has a problem of its own, and its VMs should not return to it.
+    of: ({ peers }) => peers.filter((peer) => peer.draining && !isCritical(peer) && !peer.writeFault),
+    title: (peers) =>
+      peers.length === 1
+        ? `Host ${peers[0].name} at ${peers[0].site} is drained for maintenance`
+        : `${peers.length} hosts are drained for maintenance: ${placesOf(peers)}`,
+    text: ([peer]) =>
+      `A drained host gets no new VMs.${isOut(peer) ? ` Switch ${peer.name} on before you end the drain.` : ''}`,
+    next: ([peer]) => ['godwit', 'peer', 'drain', placeOf(peer), '--undo', '--move-back'],
+    does: () => 'end the drain when the maintenance is over, and bring its VMs back',
   }),
   emulation: row<PeerView>({
     level: 'watch',

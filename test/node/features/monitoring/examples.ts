@@ -153,6 +153,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     },
   }),
   'host-check': peer({ failedChecks: [{ name: 'ups', state: 'warning', why: 'it runs on its battery' }] }),
+  'drained-host': peer({ draining: true }),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),
   'filling-disk': peer({
     diskBytes: 893 * GIB,

@@ -72,7 +72,7 @@ test('what is to be done now comes first', (t) => {
 })
 
 test('a host that was drained may be off, and a move that was repeated may have failed', (t) => {
-  t.deepEqual(problemsOf(silentPeer({ draining: true })), [])
+  t.deepEqual(kinds(silentPeer({ draining: true })), ['drained-host'])
   const failed = { ...jobView, state: 'failed', error: 'x', endedAt: '2026-11-21T11:00:00.000Z' } as const
   const later = { ...jobView, id: 'later', startedAt: '2026-11-21T12:30:00.000Z' }
   t.deepEqual(problemsOf(known({ jobs: [later, failed] })), [])
