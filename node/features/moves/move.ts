@@ -16,6 +16,8 @@ import { forecast } from './forecast.ts'
 import { preflight, type Target } from './preflight.ts'
 import { runningSpec, whyNeverLive } from './host/running-spec.ts'
 import { strandedCards } from '../../drivers/network/bridge-subnets.ts'
+import { replicaWarnings } from './replica-warnings.ts'
+import { siteRule } from '../../vm/site-rule.ts'
 import { whyPinned } from './host/remedies.ts'
 import type { Order } from './host/outbound.ts'
 import { refusesVms } from '../../state/mesh.ts'
@@ -197,18 +199,24 @@ function warningsOf(
   known: Known,
 ): { warnings?: string[] } {
   const { addresses, host } = to
-  if (addresses === undefined || host === undefined) return {}
+  if (host === undefined) return {}
   const isLive = hasMemory(known.guest) && whyCold(known) === ''
   const spec = (isLive && runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined)) || vm.spec
-  const warnings = strandedCards(
-    { spec: specOf({ spec }), addresses: context.ports.host.addresses() ?? {} },
-    {
-      spec: specOf({ spec: withBridges({ spec }, params.bridges) }),
-      addresses,
-      host: nameOfPeer(context, host),
-    },
-    isLive,
-  )
+  const cards =
+    addresses &&
+    strandedCards(
+      { spec: specOf({ spec }), addresses: context.ports.host.addresses() ?? {} },
+      {
+        spec: specOf({ spec: withBridges({ spec }, params.bridges) }),
+        addresses,
+        host: nameOfPeer(context, host),
+      },
+      isLive,
+    )
+  const { mesh, site } = context.agreement
+  const rule = specOf(vm).protect ?? siteRule(site.state.protect)
+  const replicas = replicaWarnings(mesh.state, { name: vm.name, from: vm.host, to: host }, rule)
+  const warnings = [...(cards ?? []), ...replicas]
   return warnings.length === 0 ? {} : { warnings }
 }
 
