@@ -33,6 +33,7 @@ import {
   isHostLost,
   uniqueNameOf,
 } from '../../toolkit/lookup.ts'
+import { silenceOfSite } from './lost-site/remains.ts'
 import { checkNoTwinRuns, SEARCH_MS } from '../../toolkit/resolver.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
@@ -158,7 +159,11 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
   const why = whyFork(home, site, order)
   const source = must(chooseSource(catalog, why === '' ? homes : [], order, vm?.armedAt))
   const host = vm ? uniqueNameOf(context, vm.host) : ''
-  const untilMs = context.ports.clock.wallMs() - (silentMs ?? 0)
+  // If the whole site is silent, the loss is counted as `site recover` counts it.
+  const unheardMs = homes.length === 0 ? silenceOfSite(context, siteId) : silentMs
+  const nowMs = context.ports.clock.wallMs()
+  // The time of a recovery point also proves that its host was still alive then.
+  const untilMs = Math.min(nowMs, Math.max(nowMs - (unheardMs ?? 0), source.atMs))
   const closedSite = home?.isWritable === true ? undefined : siteId
   const toId =
     home !== undefined && why === ''
@@ -178,7 +183,7 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
     isCopy: source.copyOf !== undefined,
     ...(survivor && { recoversAt: survivor.peer }),
     dependsOn: vm?.dependsOn ?? [],
-    silentSince: silentMs === undefined ? null : new Date(untilMs).toISOString(),
+    silentSince: unheardMs === undefined ? null : new Date(untilMs).toISOString(),
     lostMs: Math.max(0, Math.round(untilMs - source.atMs)),
     missing: catalog.missing.filter((peer) => peer !== host),
   }

@@ -54,10 +54,10 @@ export const REMAINS = {
 /** About how long membership takes to notice that a site is gone. */
 const NOTICED_MS = 2 * WATCH_MS
 
-function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
-  const { agreement, copies, observation, points, ports, startedMs } = context
+/** Returns how long ago this peer last heard from a site, or undefined if it has heard nothing since its start. */
+export function silenceOfSite(context: Context, site: string): number | undefined {
+  const { agreement, observation, ports, startedMs } = context
   const { state } = agreement.mesh
-  const copy = copies.all().find(({ name }) => name === `site/${state.sites[site]?.name}`)
   // Membership is consulted as well as the age of the site's last published digest, because a quiet site may publish
   // nothing for hours.
   const missed = peersOfSite(state, site).flatMap((peer) => {
@@ -69,6 +69,13 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
   // Ages of the last contact with the site are dropped if they reach back before this peer's start, because the peer
   // heard nothing then.
   const known = ages.filter((ms): ms is number => ms !== undefined && ms < ports.clock.nowMs() - startedMs)
+  return known.length === 0 ? undefined : Math.round(Math.min(...known))
+}
+
+function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
+  const { agreement, copies, points } = context
+  const { state } = agreement.mesh
+  const copy = copies.all().find(({ name }) => name === `site/${state.sites[site]?.name}`)
   const replicas = points.holdings.vms().flatMap((id) => {
     const point = points.holdings.of(id).findLast(({ role }) => role === 'replica')?.point
     return point && homeOf(state, id).site === site ? [{ id, name: point.name, atMs: point.atMs }] : []
@@ -77,7 +84,7 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
     .filter(({ deleting }) => !deleting)
     .map(({ id, name, wanted }) => ({ id, name, start: wanted === 'running' }))
   return {
-    silentMs: known.length === 0 ? null : Math.round(Math.min(...known)),
+    silentMs: silenceOfSite(context, site) ?? null,
     replicas: replicas.toSorted((a, b) => b.atMs - a.atMs).slice(0, SITE_VMS_MAX),
     ...(copy &&
       copy.appliedIndex > 0 && { log: { generation: copy.generation, index: copy.appliedIndex, vms } }),
