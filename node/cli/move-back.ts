@@ -20,6 +20,7 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
   let drained = await session.get('peer.drained', { name: typed })
   const answered = await session.ask('peer.drain', { name: typed, undo: true, dryRun })
   const to = `${answered.value.site}/${answered.value.name}`
+  if (!dryRun) session.conclude(`${to} is no longer drained`)
   // Ending the drain cancels its moves, but a move may still commit, so the command waits until all have ended.
   const wait = new Wait(session)
   while (drained.isMoving && !session.has('dryRun')) {

@@ -12,7 +12,7 @@ export async function changeNetwork(session: Session, method: Method, params: ob
 
 export function reportChange(session: Session, { failed, notes, unreachable }: NetworkChange): number {
   for (const note of notes) session.note(note)
-  if (session.has('dryRun')) session.note('dry run: nothing was changed')
+  session.noteDryRun()
   if (unreachable.length > 0)
     session.warn([`these hosts are unreachable, and apply it when they are back: ${unreachable.join(', ')}`])
   session.warn(

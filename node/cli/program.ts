@@ -126,6 +126,13 @@ async function perform(session: Session, command: Command, program: Parser): Pro
     if (!isAtTerminal(session) && !session.has('yes')) session.warn([risk])
     if (!(await agreed(session, `${risk} ${question}`))) return 1
   }
+  const isRead = session.io.stdoutTty && session.isText
+  const ending = isRead ? (await import('./output/endings.ts')).ENDINGS[command.name] : undefined
+  const run = (): Promise<number> => runForNames(session, command)
+  return ending === undefined ? run() : session.endWith(ending, run)
+}
+
+async function runForNames(session: Session, command: Command): Promise<number> {
   const last = command.arguments?.at(-1)
   if (session.names.length > 1 && last?.several !== undefined) {
     if (command.runSeveral !== undefined) return command.runSeveral(session)

@@ -74,10 +74,10 @@ export async function enqueue(
   const signature = dryRun ? undefined : await signed(session, 'queued', order)
   const answered = await session.ask('queue.add', { ...order, signature, dryRun })
   const until = `queued for ${site} until ${new Date(expiresMs).toISOString()}`
-  session.note(
+  session.noteLast(
     dryRun ? `it would be ${until}` : `not carried out yet: ${until}; see \`godwit job show ${id}\``,
   )
-  await session.show('job', answered)
+  await session.show('job', { ...answered, isQueued: true })
   return 0
 }
 

@@ -55,7 +55,7 @@ export async function rebalance(session: Session): Promise<number> {
   }
   const end = await follow(session, job, { begun: { kind: 'rebalance' }, isSilent: true, see })
   if ('exit' in end) return end.exit
-  if (session.isText) session.io.out(summary(end.job))
+  if (session.isText) session.io.out(summary(end.job, session.output.isBrief))
   else await print(session, answered)
   return 0
 }

@@ -10,8 +10,9 @@ import { failed, must, type Outcome } from '../../protocols/outcome.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
 import { FORMATS, type Io, type Values, type Words } from './invocation.ts'
-import { Refused, usage } from './failures.ts'
+import { PARTIAL, Refused, usage } from './failures.ts'
 import { type Output, parseFormat, render } from './output/formats.ts'
+import type { Ending } from './output/endings.ts'
 import { withTypedSites } from './output/hints.ts'
 import { askOlder } from '../features/older-peers/command-requests.ts'
 import { locate } from './socket-path.ts'
@@ -36,6 +37,7 @@ const SLOW_MS = 15_000
 const LEVEL_ATTEMPTS = 6
 const LEVEL_MS = 500
 
+const DRY_RUN_END = 'dry run: nothing was changed'
 const CUT_SHORT = 'it was lost during the command, so a change that was asked for may have been carried out'
 
 /** The parsed command line. */
@@ -57,12 +59,18 @@ type Shared = {
   readonly warnings: Set<string>
   /** The operator's answers by question, so that each question is asked only once. */
   readonly answers: Map<string, Promise<boolean>>
+  /** How the command ends. It is set only at a terminal, for a command that may change something. */
+  ending?: Ending
+  /** The lines that say what has happened, which are printed after all other output. */
+  readonly lastLines: string[]
 }
 
 /** An answer to print. `failures` are the errors for the command's other names, which become part of the JSON. */
 type Answers = Answered & {
   readonly failures?: readonly ErrorEnvelope[]
   readonly warnings?: readonly string[]
+  /** Set if the answer is the job of a queued command, so that nothing has happened yet. */
+  readonly isQueued?: true
 }
 
 /** Collects the answers that a command would otherwise print. */
@@ -100,7 +108,13 @@ export class Session implements Typed {
     this.isJson = ['json', 'jsonl'].includes(this.output.format)
     this.timeoutMs = durationOf('--timeout', this.text('timeout') ?? timeout)
     this.#timeout = timeout
-    this.#shared = shared ?? { client: undefined, warned: false, answers: new Map(), warnings: new Set() }
+    this.#shared = shared ?? {
+      client: undefined,
+      warned: false,
+      answers: new Map(),
+      warnings: new Set(),
+      lastLines: [],
+    }
     this.#sink = sink
   }
 
@@ -249,6 +263,13 @@ export class Session implements Typed {
 
   /** Prints data to stdout, and warnings to stderr. */
   async show(kind: string, answered: Answers, output: Output = this.output): Promise<void> {
+    const { hidesAnswer, sentence } = this.#shared.ending ?? {}
+    // An answer with `failures` joins the answers for several names, each of which has its last line already.
+    const hasSentence = !this.has('dryRun') && answered.failures === undefined && !answered.isQueued
+    const line = hasSentence ? sentence?.(answered.value as never, this) : undefined
+    if (line !== undefined) this.conclude(line)
+    const isReplaced = answered.isQueued ?? (hidesAnswer && (sentence === undefined || line !== undefined))
+    if (output.isBrief && isReplaced) return this.warn(answered.warnings)
     if (this.#sink !== undefined) return this.#sink(kind, answered)
     const { asOf, failures = [], value, warnings = [] } = answered
     const whole = envelope(kind, value, asOf)
@@ -275,6 +296,37 @@ export class Session implements Typed {
 
   note(text: string): void {
     if (!this.has('quiet')) this.io.err(`${clean(withTypedSites(text, this.words))}\n`)
+  }
+
+  /** Keeps a line that says what has happened for the end of the command. Only a terminal gets it. */
+  conclude(text: string): void {
+    if (this.#shared.ending !== undefined) this.#shared.lastLines.push(text)
+  }
+
+  /** Prints a note at once for a pipe, and as a last line for a terminal. */
+  noteLast(text: string): void {
+    if (this.#shared.ending === undefined) this.note(text)
+    else this.conclude(text)
+  }
+
+  /** Tells a script that a dry run has changed nothing. At a terminal, `endWith` says so for every command. */
+  noteDryRun(): void {
+    if (this.has('dryRun') && this.#shared.ending === undefined) this.note(DRY_RUN_END)
+  }
+
+  /** Runs a command that may change something, and then prints what has happened. */
+  async endWith(ending: Ending, run: () => Promise<number>): Promise<number> {
+    const { lastLines } = this.#shared
+    this.#shared.ending = ending
+    try {
+      const exit = await run()
+      if (this.has('dryRun')) lastLines.push(DRY_RUN_END)
+      else if (exit === PARTIAL) lastLines.push('the command succeeded only in part: see the messages above')
+      else if (exit === 0 && lastLines.length === 0 && ending.otherwise) lastLines.push(ending.otherwise)
+      return exit
+    } finally {
+      for (const line of lastLines) this.note(line)
+    }
   }
 
   /** Prints each warning once. Unlike notes, warnings are also printed with --quiet. */
@@ -384,7 +436,8 @@ function outputOf(io: Io, values: Values): Output {
   const columns = typeof values['columns'] === 'string' ? values['columns'] : undefined
   const dull = values['color'] === false || (io.env['NO_COLOR'] ?? '') !== '' || io.env['TERM'] === 'dumb'
   const width = io.stdoutTty && columns === undefined ? io.columns : undefined
-  return { ...parsed, columns, colour: io.stdoutTty && !dull, nowMs: io.nowMs(), width }
+  const isBrief = io.stdoutTty && columns === undefined && parsed.format === 'table'
+  return { ...parsed, isBrief, columns, colour: io.stdoutTty && !dull, nowMs: io.nowMs(), width }
 }
 
 export function durationOf(flag: string, text: string): number {

@@ -171,7 +171,7 @@ const RULES: readonly Rule[] = [
     does: 'kill',
     why: 'it is to stop at once',
   },
-  { when: (w, a) => w.wanted === 'stopped' && isAlive(a), does: 'power-off', why: 'it is wanted stopped' },
+  { when: (w, a) => w.wanted === 'stopped' && isAlive(a), does: 'power-off', why: 'a stop was requested' },
 
   // Lost disks are not recreated. New disks would lack all that the guest has written, and their backups would displace
   // the good backups.
@@ -195,7 +195,7 @@ const RULES: readonly Rule[] = [
   {
     when: (_, a) => a.disks !== 'current' && !a.images,
     does: 'fetch',
-    why: 'parts of its images are missing here',
+    why: 'its host gathers the data for its disks',
   },
   {
     when: (_, a) => a.disks === 'stale',
@@ -209,7 +209,7 @@ const RULES: readonly Rule[] = [
   },
   { when: (_, a) => a.disks === 'missing', does: 'prepare', why: 'it has no disks here yet' },
   { when: (_, a) => a.disks === 'incomplete', does: 'prepare', why: 'a disk was added to it' },
-  { when: () => true, does: 'start', why: 'it is wanted running' },
+  { when: () => true, does: 'start', why: 'a start was requested' },
 ]
 
 export function plan(wanted: Wanted, actual: Actual): Operation {

@@ -136,7 +136,7 @@ test('the browser moves it live, and the console stays open', async (t) => {
   await ui.shows('#moves-title', /^Moves/)
   await ui.picture('move')
   const said = await ui.ended()
-  t.regex(said, /moved web in[^]*mode +live[^]*Done/)
+  t.regex(said, /mode +live[^]*moved web to hill\/mast in[^]*Done/)
   t.regex(said, /the move to mast sends .*, and takes .*; harbour\/web is paused for /)
   t.log(said)
   await ui.shows(CONSOLE, /moved here from harbour\/quay/)

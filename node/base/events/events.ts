@@ -244,7 +244,7 @@ export const EVENTS = {
     'info',
     ({ name, target }) => `the replica of ${name} at ${target} has caught up`,
   ),
-  'replica-stored': ofProtection('info', ({ name }) => `this peer holds replicas of ${name} from now on`),
+  'replica-stored': ofProtection('info', ({ name }) => `the first replica of ${name} was stored`),
   'replicas-deleted': ofProtection<{ points: number }>(
     'warn',
     ({ name, points }) => `an operator has deleted ${points} of the replicas of ${name} on this peer`,

@@ -21,7 +21,8 @@ export type Column<T = never> = {
   readonly right?: boolean
   /** Returns the raw value for CSV, sorting and filters: sizes in bytes, and times in ISO 8601. */
   readonly value: (item: T) => Cell
-  readonly text?: (item: T, nowMs: number) => string
+  /** Returns the text for a table. `isBrief` is set if a person reads it at a terminal. */
+  readonly text?: (item: T, nowMs: number, isBrief?: boolean) => string
 }
 export type View<T = never> = {
   readonly columns: readonly Column<T>[]

@@ -1,4 +1,5 @@
 /** Columns of events. */
+import { plainText } from '../../base/events/plain-text.ts'
 import type { EventView, JournalCheckView, JournalView } from '../../rpc/views.ts'
 import { type Column, count, time, view, type Views } from './column.ts'
 
@@ -6,14 +7,16 @@ import { type Column, count, time, view, type Views } from './column.ts'
  * Returns an event's text and, for an observed event, its observer. A cut link looks the same from both ends, so it
  * matters which peer saw it.
  */
-export const eventText = ({ peer, place, site, text }: EventView): string =>
-  place === undefined ? text : `${text}, as seen by ${site}/${peer}`
+export function eventText(event: EventView, isBrief = false): string {
+  const text = isBrief ? plainText(event) : event.text
+  return event.place === undefined ? text : `${text}, as seen by ${event.site}/${event.peer}`
+}
 
 const event = view<EventView>('id', [
   time('at', (v) => v.at),
   { key: 'peer', value: (v) => `${v.site}/${v.peer}` },
   'level',
-  { key: 'text', value: (v) => v.text, text: eventText },
+  { key: 'text', value: (v) => v.text, text: (v, _, isBrief) => eventText(v, isBrief) },
   { key: 'code', wide: true, value: (v) => v.code },
   { key: 'kind', wide: true, value: (v) => v.subject.kind },
   { key: 'subject', wide: true, value: (v) => v.subject.name },

@@ -88,6 +88,6 @@ async function order(session: Session, verb: Order, question?: string): Promise<
     const values = all.map((each) => `${each.key} ${JSON.stringify(each.site)}`).join(', ')
     session.note(`dropped: ${values}; a guest gets other hardware with: godwit vm restart ${site}/${vm}`)
   }
-  if (dryRun) session.note('nothing was changed')
+  session.noteDryRun()
   return 0
 }

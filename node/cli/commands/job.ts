@@ -180,6 +180,7 @@ type Started = Answer<'vm.move'> & { readonly batch?: string | undefined }
 export async function showStarted(session: Session, started: Started): Promise<number> {
   if (session.isText) session.io.out(`${started.job}\n`)
   else await session.showItem('job-started', started)
+  session.conclude(`the job has started; to follow it: ${session.program} job watch ${started.job}`)
   return 0
 }
 
@@ -196,7 +197,7 @@ export async function finish(
   if ('exit' in end) return end.exit
   const damaged = skippedIn(end.job)
   if (needs === 'standard output') session.note(summary(end.job).trimEnd())
-  else if (session.isText) session.io.out(summary(end.job))
+  else if (session.isText) session.io.out(summary(end.job, session.output.isBrief))
   else await session.showItem('job', { ...end.job, ...(damaged.length > 0 && { damaged }) })
   warnOfSkipped(session, damaged)
   return damaged.length > 0 ? EXIT_PARTIAL : 0

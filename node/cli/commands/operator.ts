@@ -138,7 +138,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
         forMs,
         dryRun,
       })
-      if (dryRun) session.note('nothing was changed')
+      session.noteDryRun()
       return 0
     },
   },

@@ -1,6 +1,6 @@
 /** Commands for peers: list, drain, remove. */
 import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
-import { shownWithSites } from '../../base/text.ts'
+import { listed, shownWithSites } from '../../base/text.ts'
 import type { PeerView, VmView } from '../../rpc/views.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
@@ -71,7 +71,7 @@ export const PEER_COMMANDS: readonly Command[] = [
       {
         flags: '--move-back',
         summary:
-          'with --undo: move the VMs back that its drain took away, unless an operator has moved them since',
+          'end the drain, and move the VMs back that it took away, unless an operator has moved them since',
       },
       {
         flags: '--move-vms',
@@ -161,38 +161,42 @@ const MOVE_MS = 86_400_000
 /** The timeout of a move's forecast, which has to read what the guest has written. */
 const FORECAST_MS = 120_000
 
-/** The most VMs that a suggested command names. */
-const NAMED_MAX = 16
-
 async function drain(session: Session): Promise<number> {
-  const params = { name: session.word('peer'), undo: session.has('undo'), dryRun: session.has('dryRun') }
+  const undo = session.has('undo') || session.has('moveBack')
+  const params = { name: session.word('peer'), undo, dryRun: session.has('dryRun') }
   const movesVms = session.has('moveVms')
-  if (movesVms && params.undo) usage('--move-vms and --undo exclude each other')
+  if (movesVms && undo) usage('--move-vms goes with neither --undo nor --move-back')
   const to = session.text('to')
   if (to !== undefined && !movesVms) usage('--to needs --move-vms')
-  if (session.has('moveBack')) {
-    if (!params.undo) usage('--move-back needs --undo')
+  if (session.has('moveBack'))
     return (await import('../move-back.ts')).moveBack(session, params.name, session.timeoutOr(MOVE_MS))
-  }
   const emptying = movesVms ? session.ask('peer.drain', { ...params, moveTo: to ?? 'auto' }) : undefined
   const answered = (emptying && (await unlessOlder(emptying))) ?? (await session.ask('peer.drain', params))
   const peer = answered.value
-  if (movesVms && !params.dryRun)
-    return (await moveVmsAway(session, peer, to ?? 'auto')) || confirmEmpty(session, peer)
-  await session.show('peer', answered)
-  const { id, vms } = peer
   const name = `${peer.site}/${peer.name}`
-  if (params.undo) return 0
-  if (params.dryRun) session.note(`${name} would get no new VMs, and lose its votes`)
-  if (movesVms) return forecastMoves(session, id, to)
-  if (vms > 0) {
-    const here = (await vmsOn(session, id)).map((vm) => `${vm.site}/${vm.name}`)
-    const named = here.length === 0 || here.length > NAMED_MAX ? 'VM' : here.join(' ')
-    session.note(
-      `${name} still has ${many(vms, 'VM')}. Next: godwit vm move ${named} --to PEER, or a site; ` +
-        `--move-vms moves them inside their site`,
+  const again = `godwit peer drain ${name}`
+  if (movesVms && !params.dryRun) {
+    const exit = (await moveVmsAway(session, peer, to ?? 'auto')) || (await confirmEmpty(session, peer))
+    session.conclude(
+      exit === 0
+        ? `${name} is drained and has no VMs; after the maintenance: ${again} --undo --move-back`
+        : `${name} is drained, but not all its VMs have left; to choose where they go: ${again} --move-vms --to SITE`,
     )
+    return exit
   }
+  await session.show('peer', answered)
+  if (undo) {
+    session.conclude(`${name} ${params.dryRun ? 'would be' : 'is'} no longer drained`)
+    return 0
+  }
+  if (params.dryRun) session.note(`${name} would get no new VMs, and lose its votes`)
+  else session.conclude(`${name} is drained, and gets no new VMs; after the maintenance: ${again} --undo`)
+  if (movesVms) return forecastMoves(session, peer.id, to)
+  const here = peer.vms > 0 ? (await vmsOn(session, peer.id)).map((vm) => vm.name) : []
+  if (peer.vms > 0)
+    session.note(
+      `${name} still has ${listed(here) || many(peer.vms, 'VM')}. To empty it: ${again} --move-vms`,
+    )
   return 0
 }
 

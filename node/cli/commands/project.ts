@@ -134,7 +134,7 @@ async function change(session: Session, method: 'project.create' | 'project.set'
     session,
     await session.print('project-detail', method, { name: session.word('project'), quota, dryRun }),
   )
-  if (dryRun) session.note('nothing was changed')
+  session.noteDryRun()
   return 0
 }
 

@@ -136,6 +136,6 @@ async function change(
   for (const { loses = [], site } of answers.map(({ value }) => value))
     if (loses.length > 0)
       session.note(`${site} ${session.has('dryRun') ? 'would lose' : 'has lost'} ${loses.join('; ')}`)
-  if (session.has('dryRun')) session.note('nothing was changed')
+  session.noteDryRun()
   return 0
 }

@@ -1,10 +1,10 @@
-/** `status`: what is wrong, then a summary, on one screen. `-o wide` has everything. */
+/** `status`: what is wrong, then a summary, on one screen. A pipe and `-o wide` get everything. */
 import type { StatusView } from '../../rpc/views.ts'
 import { clean } from '../../base/text.ts'
 import { envelope } from '../../endpoints/control/envelope.ts'
 import type { Command } from '../command.ts'
 import { fewProblemsText, noProblemText, problemsText } from '../output/problems-text.ts'
-import { summaryText } from '../output/status-summary.ts'
+import { figuresText, summaryText } from '../output/status-summary.ts'
 import type { Session } from '../session.ts'
 
 export const STATUS: Command = {
@@ -26,7 +26,7 @@ async function status(session: Session): Promise<number> {
   // A peer of an older release does not send these fields. Its problems show only in the detailed output, which is then
   // printed.
   const { cutOffFrom = [], problems, survival, trust } = answered.value as Partial<StatusView>
-  const isShort = output.format === 'table' && problems !== undefined
+  const isShort = output.isBrief === true && problems !== undefined
   if (problems !== undefined && session.isText) {
     const textOf = isShort ? fewProblemsText : problemsText
     io.out(problems.length === 0 ? noProblemText(cutOffFrom) : textOf(problems, io.nowMs(), output.colour))
@@ -37,6 +37,7 @@ async function status(session: Session): Promise<number> {
       session.note(`warning: ${warning}`)
     return 0
   }
+  if (output.format === 'table' && problems !== undefined) io.out(`${clean(figuresText(answered.value))}\n\n`)
   for (const lines of session.isText ? [survival?.lines, trust] : [])
     if (lines !== undefined) io.out(`${lines.map((line) => clean(line)).join('\n  ')}\n\n`)
   await session.show('status', answered)

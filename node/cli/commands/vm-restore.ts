@@ -39,7 +39,11 @@ export const VM_RESTORE_COMMANDS: readonly Command[] = [
     examples: [['vm points web', 'the oldest first']],
     lists: true,
     timeout: '30s',
-    run: (session) => listPoints(session, 'point'),
+    run: (session) =>
+      // Scripts get the order in which the points were made, which holds even if a host's clock was wrong.
+      listPoints(session, 'point', (points) =>
+        session.output.isBrief ? points.toSorted((a, b) => Date.parse(a.at) - Date.parse(b.at)) : points,
+      ),
   },
   {
     name: 'vm restore',

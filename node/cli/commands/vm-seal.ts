@@ -46,7 +46,7 @@ async function seal(session: Session): Promise<number> {
     secrets: names,
     dryRun: session.has('dryRun'),
   })
-  if (session.has('dryRun')) session.note('nothing was changed')
+  session.noteDryRun()
   return 0
 }
 

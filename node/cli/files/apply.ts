@@ -54,7 +54,12 @@ export async function apply(session: Session): Promise<number> {
     return planned.some(({ entry, plan }) => plan.apply && entry.error === null)
       ? PARTIAL
       : (failures[0] ?? 1)
-  return entries.some(isLeftUndone) ? PARTIAL : 0
+  if (entries.some(isLeftUndone)) return PARTIAL
+  const changed = entries.filter(({ action }) => action !== 'none')
+  const rollsOut = changed.some(({ kind }) => kind === 'fleet') && !session.has('wait')
+  const applied = `the files were applied${rollsOut ? '; to follow the rollout: godwit fleet list' : ''}`
+  if (!isDry) session.conclude(changed.length === 0 ? 'nothing was changed' : applied)
+  return 0
 }
 
 /**

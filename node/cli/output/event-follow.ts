@@ -59,14 +59,14 @@ async function print(session: Session, events: readonly EventView[]): Promise<vo
   for (const event of items as readonly EventView[])
     io.out(
       isText
-        ? `${lineOf(event)}\n`
+        ? `${lineOf(event, session.output.isBrief)}\n`
         : `${jsonText({ schema: SCHEMA, kind: 'event', change: 'added', item: event })}\n`,
     )
 }
 
-function lineOf(event: EventView): string {
+function lineOf(event: EventView, isBrief = false): string {
   const { at, lateSeconds, level, peer, site } = event
-  const text = eventText(event)
+  const text = eventText(event, isBrief)
   const late = lateSeconds === undefined ? '' : ` (${humanDuration(lateSeconds * 1_000)} late)`
   return clean(`${at.slice(0, 19)}Z ${site}/${peer} ${level === 'info' ? '' : `${level}: `}${text}${late}`)
 }

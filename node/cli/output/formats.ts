@@ -4,8 +4,9 @@ import type { Envelope } from '../../endpoints/control/envelope.ts'
 import { csvText } from '../../base/csv.ts'
 import { clean, escapeControls, hasControls, jsonText, shownWithSites } from '../../base/text.ts'
 import { FORMATS } from '../invocation.ts'
-import type { Column } from '../columns/column.ts'
+import type { Column, View } from '../columns/column.ts'
 import { viewOf } from '../columns/columns.ts'
+import { isBlank, isEmpty, isTelling, withoutEmpty } from './brief.ts'
 import { columnsOf } from './selection.ts'
 import { table, type TableCell } from './table.ts'
 
@@ -19,6 +20,8 @@ export type Output = {
   readonly nowMs: number
   /** The terminal's width, or undefined if the output is no terminal. */
   readonly width?: number | undefined
+  /** Whether a person reads the default format at a terminal, which leaves out empty and internal fields. */
+  readonly isBrief?: boolean
 }
 
 /** Parses the value of --output, such as `csv,noheader`. Returns undefined for an unknown format. */
@@ -58,14 +61,7 @@ export async function render(envelope: Envelope, output: Output): Promise<string
         items,
       )
       if (items !== undefined) return list(items.map(forPeople), columns, output)
-      const { more, sections } = viewOf(kind)
-      return (
-        pairs(forPeople(item), columns, output) +
-        Object.entries(sections?.(item as never) ?? {})
-          .map(section)
-          .join('') +
-        (more === undefined ? '' : await yamlText(more(item as never)))
-      )
+      return single(viewOf(kind), item as never, columns, output)
     }
     default:
       return format satisfies never
@@ -97,14 +93,30 @@ export async function yamlText(value: object): Promise<string> {
 const forPeople = (item: unknown): unknown =>
   typeof item === 'object' && item !== null && 'withSite' in item ? shownWithSites(item) : item
 
-function list(items: readonly unknown[], columns: readonly Column[], output: Output): Promise<string> {
+async function list(items: readonly unknown[], all: readonly Column[], output: Output): Promise<string> {
+  if (output.isBrief && items.length === 0) return ''
+  const isFilled = (column: Column): boolean =>
+    items.some((item) => !isBlank(cell(column, item, output).text))
+  const columns = output.isBrief ? all.filter(isFilled) : all
   const titles = columns.map(({ key }) => key.toUpperCase().replaceAll('-', ' '))
   const header = output.header ? [titles.map((text) => ({ text, shown: text }))] : []
   const rows = items.map((item) => columns.map((column) => cell(column, item, output)))
   return table([...header, ...rows], columns, output.format === 'wide' ? undefined : output.width)
 }
 
-/** Formats a single item, with one line for each column. */
+/** Formats a single item: its fields, then its sections and details. */
+async function single(view: View, item: never, all: readonly Column[], output: Output): Promise<string> {
+  const shown = forPeople(item)
+  const columns = all.filter(
+    (column) => !output.isBrief || isTelling(view, column, item, cell(column, shown, output).text),
+  )
+  const sections = Object.entries(view.sections?.(item) ?? {}).map(section)
+  const details = output.isBrief ? withoutEmpty(view.more?.(item)) : view.more?.(item)
+  const yaml = isEmpty(details) ? '' : await yamlText(details as object)
+  return pairs(shown, columns, output) + sections.join('') + yaml
+}
+
+/** Formats the fields of an item, one on each line. */
 function pairs(item: unknown, columns: readonly Column[], output: Output): string {
   const width = Math.max(0, ...columns.map(({ key }) => key.length)) + 1
   return columns
@@ -122,9 +134,10 @@ function section([title, rows]: [string, readonly (readonly string[])[]]): strin
   return `\n${title}:\n${lines.map((line) => `  ${clean(line).trimEnd()}\n`).join('')}`
 }
 
-function cell({ key, text, value }: Column, item: unknown, { colour, nowMs }: Output): TableCell {
+function cell({ key, text, value }: Column, item: unknown, { colour, isBrief, nowMs }: Output): TableCell {
   const exact = value(item as never)
-  const plain = text === undefined ? (exact === null ? '-' : String(exact)) : text(item as never, nowMs)
+  const plain =
+    text === undefined ? (exact === null ? '-' : String(exact)) : text(item as never, nowMs, isBrief)
   // A line break in a text would break the table.
   const said = clean(plain).replaceAll(/\s+/g, (gap) => (gap.includes('\n') ? ' ' : gap))
   const mood = colour && key === 'state' ? MOODS[String(exact)] : undefined

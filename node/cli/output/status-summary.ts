@@ -17,22 +17,22 @@ const IS_UNUSUAL: Readonly<Record<string, (status: StatusView) => boolean>> = {
   http: ({ httpProblem, httpReaders }) => Boolean(httpProblem) || httpReaders === 'everyone',
 }
 
-export function summaryText(status: StatusView, nowMs: number): string {
-  const { jobsRunning, peer, peers, peersAlive, peersAsleep, site, survival, trust, vms, vmsRunning } = status
+export function figuresText(status: StatusView): string {
+  const { jobsRunning, peer, peers, peersAlive, peersAsleep, site, vms, vmsRunning } = status
   const figures = [
     `${peersAlive} of ${many(peers, 'peer')} alive`,
     peersAsleep && `${peersAsleep} asleep`,
     `${vmsRunning} of ${many(vms, 'VM')} running`,
     jobsRunning > 0 && `${many(jobsRunning, 'job')} in progress`,
   ]
+  return `${site}/${peer} sees ${figures.filter(Boolean).join(', ')}.`
+}
+
+export function summaryText(status: StatusView, nowMs: number): string {
   const unusual = viewOf('status')
     .columns.filter(({ key }) => IS_UNUSUAL[key]?.(status))
     .map(({ key, text }) => `${key.replaceAll('-', ' ')}: ${text?.(status as never, nowMs)}`)
-  const lines = [
-    `${site}/${peer} sees ${figures.filter(Boolean).join(', ')}.`,
-    survival?.lines[0],
-    trust?.[0],
-  ]
+  const lines = [figuresText(status), status.survival?.lines[0], status.trust?.[0]]
   return [...lines, ...unusual, 'More: godwit status -o wide']
     .map((line) => (line === undefined ? '' : `${clean(line)}\n`))
     .join('')

@@ -65,10 +65,10 @@ function ioOf(session: Session, socket: WebSocket, report: (message: Report) => 
       return Promise.race([answer.promise, closed.then(() => 'no')])
     },
     stdinTty: true,
-    stdoutTty: false,
+    stdoutTty: true,
     stderrTty: true,
     columns: 200,
-    env: { ...session.io.env, ...(Object.fromEntries(given) as Io['env']) },
+    env: { ...session.io.env, ...(Object.fromEntries(given) as Io['env']), NO_COLOR: '1' },
     onInterrupt(run) {
       interrupts.add(run)
       if (socket.readyState === socket.CLOSED) queueMicrotask(run)

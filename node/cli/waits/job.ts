@@ -116,8 +116,8 @@ export async function follow(
 const resume = ({ program }: Session, id: string): string =>
   `Job ${id} continues. To follow it: ${program} job watch ${id}. To cancel it: ${program} job cancel ${id}.`
 
-/** Returns the text that is printed when a job is done. */
-export function summary(job: JobView): string {
+/** Returns the text that is printed when a job is done. The brief form has no ids, and ends with what has happened. */
+export function summary(job: JobView, isBrief = false): string {
   const { endedAt, kind, result, startedAt, standstillMs, subject } = job
   if (job.recorded === true)
     return clean(
@@ -127,7 +127,9 @@ export function summary(job: JobView): string {
   if (leftAlone !== undefined)
     return clean(`left ${leftAlone} alone: it exists${warning ? `, but ${warning}` : ''}\n`)
   const tookMs = endedAt === null ? 0 : Date.parse(endedAt) - Date.parse(startedAt)
-  const lines = [`${JOB_KINDS[kind].done} ${subject} in ${humanSeconds(Math.max(0, tookMs))}`]
+  const to = isBrief && kind === 'move' && result['to'] ? ` to ${result['to']}` : ''
+  const headline = `${JOB_KINDS[kind].done} ${subject}${to} in ${humanSeconds(Math.max(0, tookMs))}`
+  const lines: string[] = []
   const figure = (name: string, text: string): void =>
     void lines.push(`  ${name.padEnd(14)}${text.padStart(10)}`)
   if (kind === 'move' || kind === 'image-pull') {
@@ -139,11 +141,16 @@ export function summary(job: JobView): string {
   if (standstillMs !== null) figure('downtime', humanSeconds(standstillMs))
   // The ids in `host` and `vm` are for programs. They are hidden if `to` gives the names.
   const ids = result['to'] === undefined ? [] : ['host', 'vm']
-  for (const [name, text] of Object.entries(result))
+  const isTelling = ([name, text]: [string, string]): boolean =>
+    text !== '' && !LONG_ID.test(text) && !(name === 'to' && to !== '')
+  for (const [name, text] of Object.entries(result).filter((entry) => !isBrief || isTelling(entry)))
     if (name.endsWith('Bytes'))
       lines.push(`  ${name.slice(0, -'Bytes'.length).padEnd(14)}${humanBytes(Number(text))}`)
     else if (!ids.includes(name)) lines.push(`  ${(LABELS[name] ?? name).padEnd(14)}${text}`)
-  return clean(`${lines.join('\n')}\n`)
+  return clean(`${(isBrief ? [...lines, headline] : [headline, ...lines]).join('\n')}\n`)
 }
+
+/** Matches the id of an image, a VM or a peer. People use their names. */
+const LONG_ID = /^([0-9a-f]{64}|[0-9a-z]{8}-[0-9A-Z]{26}|12D3Koo\w+)$/
 
 const LABELS: Readonly<Record<string, string>> = { wouldDelete: 'would delete', whyCold: 'powered off' }

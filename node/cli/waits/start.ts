@@ -6,6 +6,9 @@ import { AWAY_MS, isPeerAway } from './job-poller.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
 
+/** A reason for waiting is shown only after this time, because every start passes through several short steps. */
+const LASTING_MS = 5_000
+
 /**
  * Polls a new VM until it runs.
  * @throws GodwitError HYPERVISOR if the start fails, DEFERRED if the host is lost, TIMEOUT if the VM is still starting.
@@ -18,7 +21,8 @@ export async function untilRunning(
 ): Promise<void> {
   const wait = new Wait(session, session.timeoutMs, startMs)
   let name = bare
-  let said = ''
+  let said: string | undefined
+  let reason = { why: '', sinceMs: 0 }
   do {
     const { host, hostState, site, slow, state, wanted, why } = await look(session, id, name, wait.leftMs)
     name = nameOfCreated(session, { name: bare, site })
@@ -35,10 +39,15 @@ export async function untilRunning(
     if (state === 'stopped' && wanted === 'stopped')
       return session.note(`${name} has stopped again: godwit vm logs ${name}`)
     if (state === 'failed') throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
-    const now = slow === true ? `${state} slowly` : state
-    if (now !== said && (why !== '' || (state !== 'stopped' && state !== 'unknown')))
-      session.note(`${name}: ${state}${why === '' ? '' : `, ${why}`}`)
-    said = now
+    if (why !== reason.why) reason = { why, sinceMs: wait.elapsedMs }
+    const isLasting = slow === true || wait.elapsedMs - reason.sinceMs >= LASTING_MS
+    const step = `${state} ${slow}`
+    if (said === undefined) session.note(`${name} is starting on ${host}`)
+    said ??= ''
+    if (why !== '' && isLasting && step !== said) {
+      session.note(`${name} does not run yet: ${why}`)
+      said = step
+    }
   } while (await wait.again())
   const next = `godwit vm show ${name}`
   session.note(`${name} was created and is still starting: ${next}`)

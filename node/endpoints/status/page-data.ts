@@ -63,6 +63,8 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
         .map(jobOf),
       events: events
         .filter(({ code }) => !DETAILS.has(code))
+        // Of the same event several times in a row, only the last is shown.
+        .filter(({ peerId, text }, at, all) => all[at + 1]?.text !== text || all[at + 1]?.peerId !== peerId)
         .slice(-EVENTS)
         .toReversed()
         .map(eventOf),

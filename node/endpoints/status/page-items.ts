@@ -2,6 +2,7 @@
  * Reduces the peer's answers to the fields that the status page needs. Values are rounded to the displayed precision,
  * so that few of them change. That helps on a slow link, because a page is sent only changes.
  */
+import { plainText } from '../../base/events/plain-text.ts'
 import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '../../rpc/views.ts'
 import type { FleetSiteView, FleetView } from '../../rpc/operations/rollouts.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
@@ -95,7 +96,9 @@ export const jobOf = (job: JobView) => ({
 })
 
 /** Converts an event for the page. The cause is cut from the text, because the page shows it on a separate line. */
-export function eventOf({ at, cause, id, peer, place, site, text }: EventView) {
+export function eventOf(event: EventView) {
+  const { at, cause, id, peer, place, site } = event
+  const text = plainText(event)
   const end = `: ${cause}`
   return {
     id,

@@ -168,7 +168,7 @@ test('vm create waits until the VM runs, and fails if the VM fails', async (t) =
   })
   const said = await type(peer, argv)
   t.is(said.exit, 0)
-  t.is(said.stderr, 'web: fetching\nweb: starting\n')
+  t.is(said.stderr, 'web is starting on crane\n')
   await peer.end()
 
   const failing = await served({ 'vm.show': { vm: { ...vmView, state: 'failed', why: 'no room' }, spec } })
@@ -177,10 +177,10 @@ test('vm create waits until the VM runs, and fails if the VM fails', async (t) =
   t.is(failed.stderr, 'godwit: crane: web: no room\n  try: godwit vm logs web\n')
   await failing.end()
 
-  const slow = await served({ 'vm.show': { vm: { ...vmView, state: 'fetching' }, spec } })
-  const late = await type(slow, [...argv, '--timeout', '2s'])
+  const slow = await served({ 'vm.show': { vm: { ...vmView, state: 'fetching', why: 'a slow link' }, spec } })
+  const late = await type(slow, [...argv, '--timeout', '6s'])
   t.is(late.exit, 5)
-  t.regex(late.stderr, /web was created and is still starting/)
+  t.regex(late.stderr, /crane\nweb does not run yet: a slow link\nweb was created and is still starting/)
   await slow.end()
 })
 

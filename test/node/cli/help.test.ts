@@ -36,7 +36,7 @@ test('status fits a screen with any number of problems, and -o wide has all', as
   const problems = Array.from({ length: 40 }, (_, at) => ({ ...problem, title: `Trouble ${at}` }))
   const peer = await served({ status: { ...statusView, problems } })
   t.teardown(peer.end)
-  const { stdout } = await type(peer, ['status'])
+  const { stdout } = await type(peer, ['status', '--no-color'], fakeIo({ stdoutTty: true }))
   t.true(linesOf(stdout) <= SCREEN_LINES, stdout)
   t.regex(
     stdout,

@@ -143,7 +143,7 @@ test('peer drain names the VMs that stay', async (t) => {
     { method: 'peer.drain', params: { name: 'crane', undo: false, dryRun: false } },
     { method: 'vm.list', params: { whole: true } },
   ])
-  t.regex(err, /crane still has 1 VM\. Next: godwit vm move harbour\/web .*--to PEER/)
+  t.regex(err, /crane still has web.*\. To empty it: godwit peer drain harbour\/crane --move-vms/)
 })
 
 test('raft transfer needs --to', async (t) => {

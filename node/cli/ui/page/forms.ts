@@ -103,7 +103,7 @@ function forecaster(form: HTMLFormElement, orderOf: () => Order): () => void {
     if (turn !== newest || !form.isConnected || !form.checkValidity()) return
     place.textContent = 'Working out the forecast…'
     const { err, out } = await outputOf({ ...orderOf(), forecast: 'yes' })
-    if (turn === newest) place.textContent = err + out
+    if (turn === newest) place.textContent = out + err
   }
   return () => {
     place.textContent = ''

@@ -1,0 +1,112 @@
+/** What a person reads at a terminal, and what a pipe keeps. */
+import test from 'ava'
+import { COMMANDS } from '../../../node/cli/commands.ts'
+import { ENDINGS } from '../../../node/cli/output/endings.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { fakeIo, jobView, type Replies, served, type, vmView } from './support.ts'
+
+/** The commands that change nothing, or that run until the user ends them. So do all `list`, `show` and `sim` commands. */
+const WITHOUT_ENDING =
+  `up, status, ui, doctor, events, audit verify, top, history, capacity, alert test, raft health,
+  raft cuts, vm plan, vm explain, vm console, vm exec, vm ssh, vm forward, vm logs, vm points, backup key, image catalog,
+  image locations, df, plan, policy test, fleet status, fleet sites, fleet history, diff, schema, import, network tunnels,
+  network check, usage, device scan, driver check, config validate, version, completion, help`.split(/,\s+/)
+
+/** Types a command at a terminal, and returns both output streams as the screen shows them. */
+async function screenOf(line: string, replies: Replies = {}): Promise<string> {
+  const peer = await served({
+    'job.show': { ...jobView, state: 'done', result: { to: 'hill/mast' } },
+    ...replies,
+  })
+  let screen = ''
+  const write = (text: string): void => void (screen += text)
+  const io = fakeIo({ stdoutTty: true, columns: 200, out: write, err: write })
+  await type(peer, [...line.split(' '), '--no-color'], io)
+  await peer.end()
+  return screen.trimEnd()
+}
+
+test('every command that changes something has an ending', (t) => {
+  const changing = COMMANDS.map(({ name }) => name).filter(
+    (name) => !/^sim | (list|show)$/.test(name) && !WITHOUT_ENDING.includes(name),
+  )
+  t.deepEqual(Object.keys(ENDINGS).toSorted(), changing.toSorted())
+})
+
+test('no command shows an empty or internal field, and none that changes something ends with a field', async (t) => {
+  // These commands would wait, or use the files or the network of this machine.
+  const skipped =
+    /^(ui|top|doctor|sim .*|config .*|image kernel|vm (export|import|console|exec|ssh|forward))$/
+  for (const { arguments: words = [], isLocal, name, options = [], worksOn } of COMMANDS) {
+    if (isLocal || worksOn || skipped.test(name)) continue
+    const yes = options.some(({ flags }) => flags.includes('--yes')) ? ['--yes'] : []
+    const screen = await screenOf([name, ...words.map(() => 'web'), ...yes].join(' '))
+    t.notRegex(screen, /^[a-z ]+: +-$|^(epoch|host id):|undefined/m, name)
+    // Without a file, `site prices` only reads.
+    if (name in ENDINGS && name !== 'site prices')
+      t.notRegex(screen.split('\n').at(-1) ?? '', /^$|\S {2}/, name)
+  }
+})
+
+test('the last line says what has happened, and no more', async (t) => {
+  const rows = {
+    'vm create web --image debian-12': 'web was created and started on crane',
+    'vm create web --image debian-12 --no-start': 'web was created on crane, and is stopped',
+    'vm create web --image debian-12 --detach': 'web was created, and crane is going to start it',
+    'vm create web --image debian-12 --dry-run': 'dry run: nothing was changed',
+    'vm stop web -o wide': 'web is stopped on harbour/crane',
+    'vm move web --to hill': 'moved web to hill/mast in 0 ms',
+    'vm move web --to hill --detach': `the job has started; to follow it: godwit job watch ${jobView.id}`,
+  }
+  for (const [line, last] of Object.entries(rows)) t.is((await screenOf(line)).split('\n').at(-1), last)
+  t.is(await screenOf('vm delete web db --yes'), 'web was deleted\ndb was deleted')
+  t.notRegex(await screenOf('vm delete web db --dry-run'), /was deleted/)
+  const unchanged = { id: vmView.id, name: 'web', state: 'running', atOnce: [], atNextStart: [] }
+  t.regex(await screenOf('vm set web --cpus 2', { 'vm.set': unchanged }), /web was not changed$/)
+})
+
+test('a command that has failed for one name, or is only queued, does not claim success', async (t) => {
+  const start = ({ name }: { name: string }) =>
+    name === 'web' ? ok(vmView) : failed({ code: 'NOT_FOUND', what: 'vm', name })
+  t.regex(
+    await screenOf('vm start web db', { 'vm.start': start }),
+    /named db[^]*\nweb is running on harbour\/crane\nthe command succeeded only in part.*$/,
+  )
+  t.regex(
+    await screenOf('vm delete hill/web --queue --yes', QUEUED),
+    /^not carried out yet: queued for hill.*$/,
+  )
+})
+
+const QUEUED: Replies = {
+  'queue.look': {
+    waiting: {
+      id: '01JD0000000000000000000001',
+      mesh: 'm',
+      site: 'hill',
+      vm: 'web',
+      seen: 'x',
+      jobs: [],
+      images: [],
+    },
+  },
+}
+
+test('empty columns and internals are shown when they are asked for', async (t) => {
+  const well = { 'vm.list': [vmView] }
+  t.notRegex(await screenOf('vm list', well), /WHY/)
+  t.regex(await screenOf('vm list -c name,why', well), /WHY/)
+  t.regex(await screenOf('vm show web -o wide'), /^epoch:/m)
+  t.is(await screenOf('vm list', { 'vm.list': [] }), 'none')
+})
+
+test('a piped status has the fields of every release', async (t) => {
+  const peer = await served()
+  t.teardown(peer.end)
+  const { stdout } = await type(peer, ['status'])
+  const fields =
+    `peer, site, removed, peers, vms, jobs, images, clock, cut off from, groups, damaged logs, halted groups,
+    rivals, data folder, driver, http, up for, version, mesh, id`.split(/,\s+/)
+  for (const field of fields) t.regex(stdout, new RegExp(`^${field}: `, 'm'))
+  t.regex(stdout, /^ready: {10}yes$/m)
+})
