@@ -153,7 +153,13 @@ export const LIST_OPTIONS: readonly OptionRow[] = [
   { flags: '-w, --watch', summary: 'show changes until Ctrl-C' },
 ]
 
-export const optionsOf = ({ lists, options = [] }: Command): readonly OptionRow[] =>
+/** Returns the long flag of an option, such as `--lines`. */
+export const longOf = ({ flags }: OptionRow): string => /--\S+/.exec(flags)?.[0] ?? flags
+
+export const optionsOf = ({
+  lists,
+  options = [],
+}: Pick<Command, 'lists' | 'options'>): readonly OptionRow[] =>
   lists === true ? [...options, ...LIST_OPTIONS] : options
 
 export const EXIT_CODES: readonly (readonly [code: number, meaning: string])[] = [

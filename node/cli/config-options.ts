@@ -8,20 +8,24 @@ const GLOBAL = new Set(['data-dir', 'socket'])
 const VALUES: Readonly<Record<ConfigKey['kind'], string>> = {
   text: ' <text>',
   path: ' <path>',
-  list: ' <multiaddr>',
+  list: ' <word>',
   number: ' <number>',
   boolean: '',
   labels: ' <key=value>',
   limits: ' <rate>',
 }
-/** The placeholders in the help for list flags whose values are not multiaddrs. */
+/** The placeholders in the help for list flags whose values are not the words of a command. */
 const LISTED: Readonly<Record<string, string>> = {
+  listen: ' <multiaddr>',
+  announce: ' <multiaddr>',
+  'join-listen': ' <multiaddr>',
+  'bulk-listen': ' <multiaddr>',
+  'operator-listen': ' <multiaddr>',
+  'upgrade-signers': ' <key>',
   bridge: ' <name>',
   signers: ' <key>',
   'store-key-file': ' <file>',
   'alerts-mail-to': ' <address>',
-  'placement-command': ' <word>',
-  'alerts-command': ' <word>',
   'traces-headers': ' <name=value>',
   'http-host': ' <name>',
 }

@@ -1,5 +1,7 @@
-/** The lists of commands in help, grouped by task. A test checks that each command of a grouped list has one group. */
+/** The commands and flags in help, grouped by task. A test checks that each command of a grouped list has one group. */
 import type { Command as Parser } from 'commander'
+import { type Command, longOf, type OptionRow, optionsOf } from './command.ts'
+import { CONFIG_OPTIONS } from './config-options.ts'
 
 /** The everyday commands, which the help lists first. */
 export const DAILY: readonly (readonly [command: string, does: string])[] = [
@@ -13,6 +15,26 @@ export const DAILY: readonly (readonly [command: string, does: string])[] = [
   ['vm snapshot', 'Save the state of a VM, and go back to it'],
   ['vm move', 'Move a VM to another host or site'],
   ['events', 'Show what happened, and why'],
+]
+
+/** The first command of each common task. The help of that command tells the rest. */
+export const TASKS: Command['examples'] = [
+  ['vm create web --image debian:13 --nic bridge=br0', 'put a VM on the LAN; vm show web has its address'],
+  [
+    'vm create shop --disk 20GiB --memory 2GiB --nic user --cdrom ./os.iso',
+    'install from an ISO file; afterwards: vm set shop --eject',
+  ],
+  ['vm ssh web', 'log in by SSH'],
+  ['vm set web --add-disk 20GiB --now', 'add a disk'],
+  ['vm backup web --to /var/backups/godwit --every 1d --at 02:30 --keep 7d', 'back up every night'],
+  [
+    'vm files web --from /var/backups/godwit get /etc/hosts --to hosts',
+    'get a file or a folder back from a backup',
+  ],
+  ['run proxy --image nginx -p 8080:80', 'run a container with a port'],
+  ['peer drain heron --move-vms', 'empty a host for maintenance'],
+  ['alert test --help', 'set up alerts by mail'],
+  ['leave', 'take this host out of the mesh; to uninstall, then: apt purge godwit'],
 ]
 
 /** The groups of each command list, keyed by the parent command. Other lists are short, and have no groups. */
@@ -37,6 +59,49 @@ export const HELP_GROUPS: Readonly<Record<string, Readonly<Record<string, string
   },
 }
 
+/** A command with more options than this lists its rarer ones in groups. */
+const UNGROUPED_MAX = 20
+const COMMON = 'Options'
+const CONFIGURATION = 'Keys of the configuration'
+/** The groups of the rarer options. An option that no group names is a common one. */
+const OPTION_GROUPS: Readonly<Record<string, RegExp>> = {
+  Hardware:
+    /^(arch|boot|bus|cpu-model|device|firmware|freeze|machine|os|pool|secure-boot|tpm|uuid|watchdog)$/,
+  'Containers and other runtimes':
+    /^(entrypoint|folder|isolation|runtime|setting|sidecar|unset-env|user|workdir)$/,
+  'Placement and failover': /^(apart|failover|label|other-sites|policy|prefer|require|rpo|together)$/,
+  'Health checks': /^health/,
+  'More options': /^(autostart|barred|expires|param|project|queue|raw-user-data|service|tag|template)$/,
+}
+
+/** Returns the options of a command under their titles, with the common options first. */
+export function optionGroups(command: Command): [title: string, rows: readonly OptionRow[]][] {
+  const rows = optionsOf(command)
+  if (rows.length <= UNGROUPED_MAX) return [[COMMON, rows]]
+  const titles = [COMMON, ...Object.keys(OPTION_GROUPS), CONFIGURATION]
+  const groups = Object.groupBy(rows, (row) => {
+    const flag = longOf(row).replace(/^--(no-)?/, '')
+    if (CONFIG_OPTIONS.includes(row)) return flag === 'name' ? COMMON : CONFIGURATION
+    return titles.find((title) => OPTION_GROUPS[title]?.test(flag)) ?? COMMON
+  })
+  return titles.map((title) => [title, groups[title] ?? []])
+}
+
+/** Inserts the examples into a command's help, after the paragraphs of its usage and its summary. */
+export const withExamples = (help: string, examples: Command['examples'], columns: number): string =>
+  help
+    .split('\n\n')
+    .toSpliced(2, 0, `Examples:\n${exampleText(examples, columns).trimEnd()}`)
+    .join('\n\n')
+
+/** Formats examples, in two columns if they fit. */
+function exampleText(examples: Command['examples'], columns: number): string {
+  const width = Math.max(...examples.map(([line]) => line.length)) + 2
+  const lines = examples.map(([line, does]) => `  godwit ${line.padEnd(width)}${does}\n`)
+  if (lines.every((line) => line.length <= columns)) return lines.join('')
+  return examples.map(([line, does]) => `  # ${does}\n  godwit ${line}\n`).join('')
+}
+
 type Rows = readonly (readonly [name: string, text: string])[]
 
 export const pathOf = (parser: Parser): string =>
@@ -51,7 +116,10 @@ export function commandLists(parser: Parser, columns: number): string {
   const all = parser.commands.map((each) => each.name()).join(' ')
   const groups = Object.entries(HELP_GROUPS[pathOf(parser)] ?? { Commands: all })
   const lists = groups.map(([title, names]) => list(title, names.split(' ').flatMap(rowOf), columns))
-  return [...(parser.parent === null ? [list('Every day', DAILY, columns)] : []), ...lists].join('\n')
+  if (parser.parent !== null) return lists.join('\n')
+  return [list('Every day', DAILY, columns), `Common tasks:\n${exampleText(TASKS, columns)}`, ...lists].join(
+    '\n',
+  )
 }
 
 /** Returns the help for an incomplete command line, such as `godwit` alone. It fits on one screen. */

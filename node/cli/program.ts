@@ -1,26 +1,18 @@
 /** Runs a command line: parses it by the table of commands, and prints every failure in one place. */
 import { Command as Parser, CommanderError, Help, Option } from 'commander'
-import { GodwitError } from '../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { CONFIG_KEYS, type Flags } from '../base/config/config-keys.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
-import {
-  type Command,
-  EXIT_CODES,
-  GLOBAL_OPTIONS,
-  type OptionRow,
-  optionsOf,
-  placeholder,
-} from './command.ts'
+import { type Command, EXIT_CODES, GLOBAL_OPTIONS, type OptionRow, placeholder } from './command.ts'
 import type { Io, Values } from './invocation.ts'
 import { COMMANDS, NOUN_ALIASES, NOUNS } from './commands.ts'
 import { envelopeOf, printError, usage } from './failures.ts'
-import { failureWithTypedSites } from './output/hints.ts'
 import { askUntilTimeout } from './waits/long-request.ts'
 import { Session } from './session.ts'
-import { suggestionFor } from './suggestions.ts'
 import { enqueue, QUEUE_FLAGS, queueFor } from './queue.ts'
-import { commandLists, overview, pathOf } from './help.ts'
+import { commandLists, optionGroups, overview, pathOf, withExamples } from './help.ts'
+import { failureAsTyped } from './output/hints.ts'
 
 /** The timeout of commands that set no `timeout` of their own. */
 const TIMEOUT = '10s'
@@ -49,7 +41,7 @@ export async function runCli(typed: readonly string[], machine: Io): Promise<num
   } catch (error) {
     if (error instanceof CommanderError && error.exitCode === 0) return 0
     const json = session === undefined ? wantsJson(own) : session.isJson
-    const failure = failureWithTypedSites(envelopeOf(error, session?.peer ?? ''), session?.words)
+    const failure = failureAsTyped(envelopeOf(await withAdvice(error), session?.peer ?? ''), session)
     const envelope = { ...failure, next: nextAtPeer(failure.next, first) }
     io.err(
       error instanceof Incomplete && !json ? overview(error.parser, io.columns) : printError(envelope, json),
@@ -142,7 +134,20 @@ async function runForNames(session: Session, command: Command): Promise<number> 
   return runOne(session, command)
 }
 
+/** Runs a command for one name. A sleeping host does not fail a dry run, because the real command would wake it. */
 async function runOne(session: Session, command: Command): Promise<number> {
+  try {
+    return await carryOut(session, command)
+  } catch (error) {
+    const failure = failureOf(error)
+    if (failure.code !== 'HOST_ASLEEP' || !session.has('dryRun')) throw error
+    await session.print('sleep-plan', 'peer.wake', { name: failure.peer, dryRun: true })
+    session.warn([`${failure.peer} would be woken; the checks that need it awake were not made`])
+    return 0
+  }
+}
+
+async function carryOut(session: Session, command: Command): Promise<number> {
   if ('run' in command) return command.run(session)
   const { instead } = command
   const question = instead !== undefined && session.has(instead.option) ? instead : command
@@ -174,8 +179,12 @@ async function help(session: Session, program: Parser): Promise<number> {
   let at = program
   for (const word of [session.words['noun'], session.words['verb']]) {
     if (word === undefined) break
-    at =
-      at.commands.find((each) => each.name() === word || each.aliases().includes(word)) ?? unknown(at, word)
+    const found = at.commands.find((each) => each.name() === word || each.aliases().includes(word))
+    if (found === undefined) {
+      const { unknownCommand } = await import('./suggestions.ts')
+      throw new GodwitError({ code: 'USAGE', ...unknownCommand(at, [word]) })
+    }
+    at = found
   }
   at.outputHelp()
   return 0
@@ -247,14 +256,6 @@ function parentOf(program: Parser, name: string): Parser {
   }, program)
 }
 
-/** Formats the examples of a command, in two columns if they fit. */
-function exampleText(examples: Command['examples'], columns: number): string {
-  const width = Math.max(...examples.map(([line]) => line.length)) + 2
-  const lines = examples.map(([line, does]) => `  godwit ${line.padEnd(width)}${does}\n`)
-  if (lines.every((line) => line.length <= columns)) return lines.join('')
-  return examples.map(([line, does]) => `  # ${does}\n  godwit ${line}\n`).join('')
-}
-
 function add(parent: Parser, command: Command, columns: number, dispatch: Dispatch): void {
   const { about, aliases = [], arguments: words = [], examples, name, summary } = command
   const parser = parent.command(name.split(' ').at(-1) ?? name)
@@ -263,8 +264,12 @@ function add(parent: Parser, command: Command, columns: number, dispatch: Dispat
     .summary(summary)
     .description(about === undefined ? summary : `${summary}.\n\n${about}`)
   for (const row of words) parser.argument(placeholder(row), row.summary)
-  for (const row of optionsOf(command)) parser.addOption(optionOf(row))
-  parser.addHelpText('after', () => `\nExamples:\n${exampleText(examples, columns)}`)
+  for (const [title, rows] of optionGroups(command))
+    for (const row of rows) parser.addOption(optionOf(row).helpGroup(`${title}:`))
+  parser.configureHelp({
+    showGlobalOptions: true,
+    formatHelp: (_, helper) => withExamples(withLists(parser, helper), examples, columns),
+  })
   parser.action(() => dispatch(command, parser))
   guard(parser)
 }
@@ -278,36 +283,20 @@ function optionOf({ choices, flags, otherwise, repeat, summary }: OptionRow): Op
   return option
 }
 
-const NO_TOKEN_FLAG =
-  'a join token is not an argument, because all users of the host can read those; use standard input, --token-file or GODWIT_TOKEN'
-
-/** Turns errors of commander into failures that list the choices. */
+/** Makes a parser throw its errors together with itself, so that runCli can explain them. */
 function guard(parser: Parser): void {
-  parser.exitOverride((error) => {
+  parser.showSuggestionAfterError(false).exitOverride((error) => {
     if (error.exitCode === 0) throw error
-    const why = (error.message.split('\n')[0] ?? '').replace(/^error: /, '')
-    const next = `${pathOf(parser)} --help`
-    // The error omits the superfluous argument, which may be a secret.
-    if (error.code === 'commander.excessArguments') usage(why.replace(/ but got.*/s, ''), next)
-    if (error.code === 'commander.help') throw new Incomplete(parser, next)
-    if (error.code === 'commander.unknownCommand') unknown(parser, parser.args[0] ?? '')
-    // The error names an unknown option without its value, which may be a secret.
-    const flag = /^unknown option '(--?[^'=]*)/.exec(why)?.[1]
-    if (flag === undefined) return usage(why, next)
-    if (flag === '--token' && parser.name() === 'join') usage(NO_TOKEN_FLAG, next)
-    const known = parser.options.flatMap(({ long }) => (long === undefined || long === null ? [] : [long]))
-    const near = /Did you mean (.*)\?/.exec(error.message)?.[1]
-    const hint = near === undefined ? '' : `; did you mean ${near}?`
-    return usage(`unknown option ${flag}${hint} (${known.join(', ')})`, next)
+    if (error.code === 'commander.help') throw new Incomplete(parser, `${pathOf(parser)} --help`)
+    throw Object.assign(error, { parser })
   })
 }
 
-function unknown(parser: Parser, word: string): never {
-  const near = suggestionFor(parser, word)
-  const hint = near === undefined ? '' : `; did you mean ${near}?`
-  const where = pathOf(parser)
-  const why = `${where} has no command ${word.slice(0, 64)}${hint} (${verbs(parser)})`
-  return usage(why, near === undefined ? `${where} --help` : `${where} ${near.replace(/ --.*/, '')} --help`)
+/** Turns an error of a parser into a failure with advice. The code for advice is loaded only then. */
+async function withAdvice(error: unknown): Promise<unknown> {
+  if (!(error instanceof CommanderError && 'parser' in error)) return error
+  const { adviceFor } = await import('./suggestions.ts')
+  return new GodwitError({ code: 'USAGE', ...adviceFor(error.parser as Parser, error) })
 }
 
 /**

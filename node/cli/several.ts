@@ -6,7 +6,7 @@ import type { Answered } from '../endpoints/control/client.ts'
 import type { ErrorEnvelope } from '../endpoints/control/envelope.ts'
 import type { ArgumentRow } from './command.ts'
 import { envelopeOf, INTERRUPTED, PARTIAL, printError } from './failures.ts'
-import { failureWithTypedSites } from './output/hints.ts'
+import { failureAsTyped } from './output/hints.ts'
 import type { Session } from './session.ts'
 
 /**
@@ -58,7 +58,7 @@ async function runFor(
   try {
     return { exit: await run(own), shown }
   } catch (error) {
-    const failure = failureWithTypedSites(envelopeOf(error, own.peer), own.words)
+    const failure = failureAsTyped(envelopeOf(error, own.peer), own)
     return { exit: failure.exit, shown, failure: { ...failure, details: { ...failure.details, name } } }
   }
 }

@@ -19,23 +19,28 @@ export type SpecOption = {
       (
         | { readonly choices: readonly string[]; readonly spellings?: Readonly<Record<string, string>> }
         | { readonly min: number; readonly max: number }
-        | { readonly pattern: RegExp; readonly lengthMax: number }
+        | { readonly pattern: RegExp; readonly advice: string; readonly lengthMax: number }
       ))
 )
+
+const NAME = {
+  pattern: /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
+  advice: 'use a-z, 0-9 and -, and begin and end with a letter or digit',
+}
 
 export const SPEC_OPTIONS = {
   project: {
     description: 'the project whose quota it uses, and whose operators may use it; default when absent',
     summary: 'the project that it belongs to',
     word: 'name',
-    pattern: /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
+    ...NAME,
     lengthMax: 63,
   },
   runtime: {
     description: 'what runs it: qemu, container, or the name of a driver program; qemu when absent',
     summary: 'what runs it: qemu, container, or a driver program',
     word: 'name',
-    pattern: /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
+    ...NAME,
     lengthMax: 32,
   },
   pool: {
@@ -43,7 +48,7 @@ export const SPEC_OPTIONS = {
       'the pool of its host that has its disks; default, the data folder, when absent. They change it when the guest is off',
     summary: 'keep its disks in this pool of its host; default is the data folder',
     word: 'name',
-    pattern: /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
+    ...NAME,
     lengthMax: 32,
   },
   isolation: {
@@ -84,6 +89,7 @@ export const SPEC_OPTIONS = {
     summary: 'the UUID that the guest sees',
     word: 'uuid',
     pattern: /^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$/,
+    advice: 'write a UUID, such as 123e4567-e89b-12d3-a456-426614174000',
     lengthMax: 36,
   },
   boot: {
@@ -109,6 +115,7 @@ export const SPEC_OPTIONS = {
     removal: 'let it start again: you are certain that it runs nowhere else',
     word: 'reason',
     pattern: /^[^\p{Cc}]+$/u,
+    advice: 'write the reason in one line; `vm set --no-barred` removes it',
     lengthMax: 160,
   },
 } as const satisfies Record<string, SpecOption>

@@ -57,7 +57,7 @@ function schemaOf(option: SpecOption): z.ZodType {
   if ('choices' in option)
     return z.enum(wordsOf(option)).overwrite((word) => option.spellings?.[word] ?? word)
   if ('max' in option) return z.int().min(option.min).max(option.max)
-  return z.string().max(option.lengthMax).regex(option.pattern)
+  return z.string().max(option.lengthMax).regex(option.pattern, option.advice)
 }
 
 const options = Object.fromEntries(

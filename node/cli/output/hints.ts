@@ -1,19 +1,61 @@
+/** Rewrites the messages of a peer in the words that the operator has typed. */
+import { withSitesInCommands } from '../../base/suggested-commands.ts'
+import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'
+import type { Values, Words } from '../invocation.ts'
+import { flagOf } from '../../base/config/config-keys.ts'
+
 /**
  * Adds the site that the operator typed to the commands that a message suggests. The peer that writes a hint uses bare
  * names for objects of its own site. At the operator's site, a bare name could mean another object.
  */
-import { withSitesInCommands } from '../../base/suggested-commands.ts'
-import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'
-import type { Words } from '../invocation.ts'
-
 export const withTypedSites = (text: string, words: Words): string =>
   withSitesInCommands(text, (kind, name) => {
     const [site, typed] = (words[kind] ?? '').split('/')
     return typed === name ? site : undefined
   })
 
-export const failureWithTypedSites = (failure: ErrorEnvelope, words: Words = {}): ErrorEnvelope => ({
+type Typed = { readonly words: Words; readonly values: Values }
+
+export const failureAsTyped = (
+  failure: ErrorEnvelope,
+  typed: Typed = { words: {}, values: {} },
+): ErrorEnvelope => ({
   ...failure,
-  message: withTypedSites(failure.message, words),
-  next: withTypedSites(failure.next, words),
+  message: withTypedSites(
+    failure.code === 'USAGE' ? withTypedFlag(failure.message, typed) : failure.message,
+    typed.words,
+  ),
+  next: withTypedSites(failure.next, typed.words),
 })
+
+/** Matches how a peer of any release begins to refuse a value: perhaps with the request, and then with the value's path. */
+const REFUSED_VALUE = /^([a-z]+(?:\.[a-z-]+)*: )?([a-z]\w*(?:[.[][^\s:]*)?): /
+
+/** The options that set a key of another name. Other keys differ from their option at most by a unit or a plural. */
+const OPTIONS_OF_KEYS: ReadonlyMap<string, readonly string[]> = new Map([
+  ['disks', ['disk', 'addDisk', 'diskSize', 'volume', 'cdrom']],
+  ['mounts', ['folder']],
+  ['bridges', ['mapBridge']],
+  ['pauseMsMax', ['maxDowntime']],
+  ['path', ['to', 'from']],
+])
+
+/** Replaces the path of a refused value, such as `protect.backups[0].keep`, by the flag or argument that has set it. */
+function withTypedFlag(message: string, { values, words }: Typed): string {
+  const [head, request = '', path = ''] = REFUSED_VALUE.exec(message) ?? []
+  const given: unknown[] = [...Object.values(values).flat(), ...Object.values(words)]
+  // A message that begins with a typed file name is about the content of that file.
+  if (head === undefined || given.includes(request.slice(0, -2) || path)) return message
+  const keys = path.split(/[.[\]]+/).map((key) => key.replace(/(MiB|Ms|Seconds)$/, ''))
+  const why = message.slice(head.length)
+  const flags = Object.keys(values)
+    .filter((name) => values[name] !== undefined)
+    .map(flagOf)
+  for (const [at, key] of [...keys.entries()].reverse()) {
+    const names = [`${keys[at - 1]}-${key}`, key, key.replace(/s$/, ''), ...(OPTIONS_OF_KEYS.get(key) ?? [])]
+    const typed = flags.filter((flag) => names.map(flagOf).includes(flag))
+    if (typed.length > 0) return `--${typed.join(' or --')}: ${why}`
+  }
+  const argument = path.replace(/^spec\./, '')
+  return Object.hasOwn(words, argument) ? `${argument}: ${why}` : message
+}

@@ -10,6 +10,7 @@ import type { Log } from '../../base/log.ts'
 import { isMethod, type Method, OPERATIONS } from '../../rpc/operations.ts'
 import type { Peer } from './peer.ts'
 import { lowerFirst } from '../../base/text.ts'
+import { PLAIN_ISSUES } from '../../base/config/plain-issues.ts'
 
 export function answer(peer: Peer, log: Log, method: string, params: unknown): Promise<Outcome<unknown>> {
   if (!isMethod(method)) return Promise.resolve(failed({ code: 'UNSUPPORTED', what: method.slice(0, 64) }))
@@ -33,7 +34,7 @@ export function answer(peer: Peer, log: Log, method: string, params: unknown): P
 
 /** Validates the parameters of a request, and fills in the defaults of missing parameters. */
 export function checkParams(method: Method, params: unknown): Outcome<unknown> {
-  const checked = OPERATIONS[method].params.safeParse(params ?? {})
+  const checked = OPERATIONS[method].params.safeParse(params ?? {}, PLAIN_ISSUES)
   return checked.success ? ok(checked.data) : failed(misuse(method, checked.error.issues[0]))
 }
 

@@ -13,6 +13,7 @@ import { protection } from '../../vm/spec-protection.ts'
 import { whyCopiesStay } from '../vms/automatic-failover.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
+import { PLAIN_ISSUES } from '../../base/config/plain-issues.ts'
 
 export const SITE_RULE = {
   'site.protect': (context, { params }) => retryOutdated(() => changeRule(context, params)),
@@ -22,7 +23,7 @@ function* changeRule(context: Context, { changes }: Params<'site.protect'>): Rou
   const { agreement, config } = context
   yield* tryToCatchUp(context, 'site')
   const before = agreement.site.state.protect
-  const parsed = protection.safeParse(merge(siteRule(before), changes) ?? {})
+  const parsed = protection.safeParse(merge(siteRule(before), changes) ?? {}, PLAIN_ISSUES)
   const [issue] = parsed.error?.issues ?? []
   if (issue !== undefined) refuse({ code: 'USAGE', why: `${issue.path.join('.')}: ${issue.message}` })
   const rule = parsed.data ?? {}

@@ -26,6 +26,7 @@ import { changeAtLeader } from '../vms/changes.ts'
 import { createNew } from '../vms/creation.ts'
 import { jobOf } from './jobs.ts'
 import type { Context, Handlers } from './context.ts'
+import { PLAIN_ISSUES } from '../../base/config/plain-issues.ts'
 
 type Order = Params<'queue.add'>
 type Creation = Params<'vm.create'>
@@ -150,7 +151,7 @@ export function commandOf({ method, params, project, vm }: Order): Command {
 }
 
 function checked<T>(schema: z.ZodType<T>, value: unknown): T {
-  const parsed = schema.safeParse(value)
+  const parsed = schema.safeParse(value, PLAIN_ISSUES)
   const [issue] = parsed.error?.issues ?? []
   return parsed.success ? parsed.data : usage(`${issue?.path.join('.')}: ${issue?.message}`)
 }

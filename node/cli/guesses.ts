@@ -1,0 +1,110 @@
+/**
+ * The words that users of qm, incus, virsh, docker, kubectl and restic type. Each table maps what is right in Godwit to
+ * the guesses for it, separated by commas. Words with exactly the same meaning are aliases instead (commands.ts).
+ */
+export type Guesses = Readonly<Record<string, string>>
+
+/** Guesses of whole commands. A guess may end with a flag that its command does not have. */
+export const COMMAND_GUESSES: Guesses = {
+  'alert test': 'mail, email, notify, notification, alert add, alert create, alert set',
+  'backup list': 'snapshots, backup snapshots',
+  'backup prune': 'forget, backup forget, backup delete, backup rm',
+  'backup restore': 'qmrestore, vm restore --from',
+  'backup verify': 'backup check',
+  'config show': 'config set, config edit, config get',
+  'image import': 'pull, load, iso, image add, image load, image upload, image download',
+  'image list': 'images',
+  'image rm': 'rmi',
+  leave: 'uninstall, purge, mesh leave, peer leave',
+  'network list': 'net-list',
+  'peer drain --move-vms': 'maintenance, evacuate, peer maintenance, peer evacuate',
+  'peer drain --undo --move-back': 'peer restore',
+  run: 'vm run',
+  'token create': 'peer add',
+  top: 'stats',
+  'vm backup': 'vzdump, backup create, backup add, backup init, backup run, backup schedule',
+  'vm files --from':
+    'mount, dump, backup mount, backup dump, backup extract, backup restore --include, backup restore --file',
+  'vm move': 'vm set --host, vm set --site',
+  'vm set --add-disk': 'device add, config device',
+  'vm set --nic': 'network attach, network connect',
+  'vm set --volume': 'volume attach',
+}
+
+/** Guesses of one word. A row counts wherever its first word is a command: `stop --kill` counts after `vm`. */
+export const WORD_GUESSES: Guesses = {
+  vm: 'container, instance, guest, domain, qm',
+  peer: 'host, hosts, nodes, cluster',
+  volume: 'storage',
+  create: 'launch, new, add, define, install',
+  delete: 'destroy, remove, undefine',
+  remove: 'delete',
+  rm: 'remove',
+  list: 'get, ls, show',
+  show: 'status, config, dominfo, domifaddr, dumpxml, ip, address',
+  set: 'update, modify',
+  stop: 'shutdown, poweroff, halt',
+  'stop --kill': 'kill, destroy',
+  restart: 'reboot',
+  pause: 'suspend',
+  resume: 'unpause',
+  console: 'attach, terminal',
+  'console --vnc': 'vnc, screen, vncdisplay',
+  ssh: 'shell, login, enter',
+  forward: 'port, port-forward',
+  'set --add-disk': 'disk, add-disk, attach-disk',
+  'set --remove-disk': 'detach-disk',
+  'set --disk-size': 'resize, blockresize',
+  'set --cdrom': 'cdrom, change-media',
+  'set --eject': 'eject',
+  'set --memory': 'setmem',
+  'set --cpus': 'setvcpus',
+  'set --nic': 'nic, attach-interface',
+  'snapshot create': 'snapshot-create, snapshot-create-as',
+  'snapshot list': 'snapshots, listsnapshot, snapshot-list',
+  'snapshot restore': 'rollback, snapshot-revert',
+  'snapshot delete': 'delsnapshot, snapshot-delete',
+  drain: 'cordon',
+  'drain --undo': 'uncordon, undrain',
+}
+
+/** The command that is meant if a name stands in place of the verb, as in `vm snapshot web noon`. */
+export const WITHOUT_VERB: Readonly<Record<string, string>> = {
+  backup: 'vm backup',
+  'vm snapshot': 'vm snapshot create',
+}
+
+/** Guesses of flags, without their dashes and without the number in `--net0`. A row counts if the command has its flag. */
+export const FLAG_GUESSES: Guesses = {
+  '--add-disk': 'disk, scsi, virtio, sata',
+  '--as': 'name',
+  '--at': 'time',
+  '--autostart': 'onboot',
+  '--cdrom': 'iso, ide, cd, dvd',
+  '--cpus': 'c, cpu, cores, vcpus, sockets',
+  '--detach': 'd, background',
+  '--disk': 'scsi, virtio, sata',
+  '--disk-size': 'disk, size, resize',
+  '--every': 'schedule, cron, daily, nightly, interval',
+  '--firmware': 'bios, uefi, efi',
+  '--force': 'f',
+  '--forward': 'port, ports, publish, expose',
+  '--from': 'backup, repo, r',
+  '--host': 'node, target, peer',
+  '--keep': 'keep-daily, keep-weekly, keep-last, keep-within, retention, maxfiles',
+  '--key-file': 'password-file',
+  '--kill': 'force, f',
+  '--lines': 'tail',
+  '--memory': 'm, mem, ram, stateful, vmstate',
+  '--mode live': 'live, online',
+  '--move-vms': 'evacuate, migrate',
+  '--nic': 'net, network',
+  '--nic bridge=NAME': 'bridge, lan',
+  '--now': 'live, hotplug',
+  '--output': 'format',
+  '--pool': 'storage',
+  '--ssh-key': 'sshkeys, key',
+  '--to': 'target, dest, destination, repo, r, storage, host, node, site',
+  '--user-data': 'cloud-init, cicustom, ciuser, cipassword, password',
+  '--volume': 'mount',
+}
