@@ -1,7 +1,7 @@
 hosts: [quay, mast]
 guest: none
 before: |
-  ssh root@mast godwit vm create db --image debian:13
+  ssh root@mast 'lab qcow2 tiny.qcow2 && godwit image import tiny tiny.qcow2 && godwit vm create db --image tiny'
   ssh root@mast godwit vm protect db --replica harbour --rpo 30s
 commands:
   godwit token create --replaces hill/mast --dry-run:

@@ -1,8 +1,14 @@
 hosts: [quay]
+guest: none
 config:
   mast: { capacity: { cpus: 8, memoryMiB: 16384, diskGiB: 500 } }
-# The host mast is the second mesh.
-before: ssh root@mast 'godwit init --site hill && systemctl start godwit'
+before: |
+  # The default disk of a cloud image has 10 GiB, and would take long to copy.
+  lab qcow2 tiny.qcow2
+  godwit image import tiny tiny.qcow2
+  godwit vm create web --image tiny --host quay
+  # The host mast is the second mesh.
+  ssh root@mast 'godwit init --site hill && systemctl start godwit'
 commands:
   npm run package -- client:
     lacks: the client package; test/drills/laptop.test.ts runs it

@@ -1,5 +1,8 @@
 sites: { harbour: [quay], hill: [mast], market: [stall] }
-before: godwit site limit market --yes
+guest: none
+before: |
+  godwit site limit market --yes
+  godwit vm create web --image debian:13 --host quay --no-start
 commands:
   godwit site list -c name,rights:
     eventually: true

@@ -1,2 +1,5 @@
 hosts: [quay, mast]
-before: echo example > pay.key
+guest: none
+before: |
+  godwit image import debian-13 debian:13
+  echo example > pay.key

@@ -1,5 +1,11 @@
 hosts: [quay, mast]
-before: mkdir /mnt/usb
+guest: none
+before: |
+  # The default disk of a cloud image has 10 GiB, and would take long to copy.
+  lab qcow2 tiny.qcow2
+  godwit image import tiny tiny.qcow2
+  godwit vm create web --image tiny --host quay
+  mkdir /mnt/usb
 commands:
   ansible site_hill -i inventory -u debian -m ping:
     lacks: the other program; test/drills/examples.test.ts runs it

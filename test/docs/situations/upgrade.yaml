@@ -1,8 +1,12 @@
-hosts: [quay, heron]
+hosts: [quay]
 commands:
   apt install ./godwit_*_amd64.deb:
     lacks: the Debian package; test/drills/packages.test.ts installs it
   godwit peer restart:
-    seconds: 300
+    seconds: 200
+  godwit raft list -c group,level:
+    varies: '\d+'
+  godwit peer list -c name,state,version:
+    varies: '\d+\.\d+\.\S+'
   godwit peer restart -- sh -c 'INSTALL && systemctl restart godwit':
     lacks: an older release; the tests in test/upgrade run those
