@@ -1,9 +1,9 @@
 hosts: [quay]
 before: lab iso windows-11.iso
 commands:
-  godwit vm create desk --disk 64GiB --cdrom windows-11 --memory 4GiB --cpus 2 --nic user --os windows --tpm --secure-boot:
+  godwit vm create desk --disk 64GiB --cdrom ./windows-11.iso --memory 4GiB --cpus 2 --nic user --os windows --tpm --secure-boot:
     # The same VM with a BIOS serves the commands that follow.
-    before: godwit vm create desk --disk 64GiB --cdrom windows-11 --memory 4GiB --cpus 2 --nic user --os windows
+    before: godwit vm create desk --disk 64GiB --cdrom ./windows-11.iso --memory 4GiB --cpus 2 --nic user --os windows
     lacks: UEFI firmware; test/drills/hardware.test.ts runs Linux on such a VM
   godwit vm create sensor --image debian:13 --arch arm64:
     before: godwit vm stop desk --kill

@@ -6,7 +6,7 @@ commands:
     # The purposes are sorted by size, and the forecast appears after two minutes.
     varies: (?<=traffic for:).*|no forecast yet|about .* month
   godwit site list -c name,metered:
-    before: lab until 'godwit site overdraw harbour --dry-run'
-    eventually: true
+    - before: lab until 'godwit site list -o json | jq -e "any(.items[]; .metered)"'
+    - before: lab until 'godwit site list -o json | jq -e "any(.items[]; .budget)"'
   godwit site overdraw harbour --for 2h:
     eventually: true

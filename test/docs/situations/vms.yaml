@@ -15,8 +15,15 @@ commands:
     varies: password \w+
   godwit vm ssh web -- whoami:
     eventually: true
+  godwit vm console web:
+    endless: true
+  godwit vm show web --user-data:
+    varies: 'password: .*'
   godwit vm exec web -- systemctl is-active qemu-guest-agent:
     eventually: true
+  godwit vm restart web:
+    # The page does not use the image's database, which slows the boot down.
+    before: godwit vm exec web 'cd /etc/systemd/system/multi-user.target.wants && rm -f ledger.service postgresql.service'
   godwit vm show web:
     before: lab until 'godwit vm exec web -- ip -4 route | grep default'
     varies: '[0-9a-f]*[.:][0-9a-f.:]{5,}'

@@ -6,7 +6,7 @@ import { readOf, timesOf } from './support.ts'
 
 const page = readFileSync(join(import.meta.dirname, '../../../docs/guides/simulator.md'), 'utf8')
 const fenced = (language: string): string[] =>
-  [...page.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, 'gms'))].map(([, text = '']) => text)
+  [...page.matchAll(new RegExp(`^\`\`\`${language}.*?\n(.*?)^\`\`\``, 'gms'))].map(([, text = '']) => text)
 
 test('every network of the page is valid, with the tables beside it', (t) => {
   const [sites = '', roundTrips = ''] = fenced('csv')
