@@ -14,7 +14,7 @@ import {
   Scalar,
   YAMLMap,
 } from 'yaml'
-import type { z } from 'zod'
+import { z } from 'zod'
 import type { Failure } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { decodeText, lowerFirst } from '../text.ts'
@@ -49,12 +49,15 @@ export type Checked<T> = { readonly value: T } | Mistake
 type Source = Omit<Parse<z.ZodType>, 'schema' | 'within'>
 
 export type YamlDocument = {
-  /**
-   * The document's parsed value. Where a schema expects text, `check` replaces numbers in this value by their source
-   * text.
-   */
+  /** The document's parsed value, which `check` and `keepSpelling` change in place. */
   readonly value: unknown
+  /** Validates the part at `at`. Where the schema expects text, an unquoted value is the text that was typed. */
   check<S extends z.ZodType>(schema: S, at?: Path): Checked<z.output<S>>
+  /**
+   * Prepares a part that is passed on without a check. Where the schema expects text, a value whose spelling would be
+   * lost, such as `13.10`, becomes the text that was typed.
+   */
+  keepSpelling(schema: z.ZodType, at?: Path): void
   /** Converts a mistake to a failure that has the line and column of the mistake's path. */
   failure(mistake: Mistake): Failure & { readonly code: Source['code'] }
 }
@@ -110,10 +113,11 @@ export function readYaml(parse: Source, documentsMax: number): Outcome<YamlDocum
     documents.push({
       value: read.value,
       check(schema, at = []) {
-        const inner = valueAt(read.value, at)
-        const checked = checkValue(schema, inner, parse, (issues) => keepAsTyped(document, at, inner, issues))
+        keepAsTyped(document, read.value, schema, at, 'all')
+        const checked = checkValue(schema, valueAt(read.value, at), parse)
         return 'why' in checked ? { ...checked, path: [...at, ...checked.path] } : checked
       },
+      keepSpelling: (schema, at = []) => keepAsTyped(document, read.value, schema, at, 'respelled'),
       failure: ({ path, why }) => failure(spotOf(document, path, aliases), why),
     })
   }
@@ -157,18 +161,13 @@ function valueOf(
   }
 }
 
-/**
- * Validates a value against a schema, and describes the most relevant mistake.
- * @param mend May repair `value` in place after a failed check. If it returns true, the check is repeated.
- */
+/** Validates a value against a schema, and describes the most relevant mistake. */
 export function checkValue<S extends z.ZodType>(
   schema: S,
   value: unknown,
   { aliases = {}, synonyms = {} }: Pick<Source, 'aliases' | 'synonyms'> = {},
-  mend?: (issues: readonly Issue[]) => boolean,
 ): Checked<z.output<S>> {
-  let checked = schema.safeParse(value)
-  if (!checked.success && mend?.(checked.error.issues) === true) checked = schema.safeParse(value)
+  const checked = schema.safeParse(value)
   if (checked.success) return { value: checked.data }
   const { issues } = checked.error
   // An unknown key is reported first, because a misspelt key also causes an issue about a missing key.
@@ -214,25 +213,47 @@ function nestDottedKeys({ contents }: Document.Parsed): Spot | undefined {
 }
 
 /**
- * Where the schema wants text, an unquoted `12.10` or `0123` is the text as it was typed, not the number 12.1 or 123.
+ * Replaces numbers, booleans and nulls below `path` by their source text, wherever `schema` expects text. An unquoted
+ * `13.10` or `010` thus does not become 13.1 or 10.
  *
- * @returns Whether `value` was changed.
+ * @param which With `respelled`, values such as `10` and `true` stay, because they print as they were typed.
  */
-function keepAsTyped(document: Document, at: Path, value: unknown, issues: readonly Issue[]): boolean {
-  let isChanged = false
-  for (const issue of issues) {
-    if (issue.code !== 'invalid_type' || issue.expected !== 'string') continue
-    const key = issue.path.at(-1)
-    const parent = valueAt(value, issue.path.slice(0, -1))
-    const typed = typedAt(document, [...at, ...issue.path])
-    if (key === undefined || typed === undefined || typeof parent !== 'object' || parent === null) continue
-    ;(parent as Record<PropertyKey, unknown>)[key] = typed
-    isChanged = true
+function keepAsTyped(
+  document: Document,
+  root: unknown,
+  schema: z.core.$ZodType,
+  path: Path,
+  which: 'all' | 'respelled',
+): void {
+  const parent = valueAt(root, path)
+  if (typeof parent !== 'object' || parent === null) return
+  for (const [key, value] of Object.entries(parent) as [string, unknown][]) {
+    const inner = child(bare(schema), key) ?? schemaAt(schema, key.split('.'))
+    if (inner === undefined || value === undefined || typeof value === 'string') continue
+    if (typeof value === 'object' && value !== null) {
+      keepAsTyped(document, root, inner, [...path, key], which)
+      continue
+    }
+    // A null for an optional key may mean that the key is not set, so the schema is left to refuse it.
+    if (value === null && z.safeParse(inner, undefined).success) continue
+    const printed = String(value as number | boolean | null)
+    const read = z.safeParse(inner, value)
+    // Some schemas convert a number to text themselves, because programs and stored documents also send numbers.
+    const isText = read.success ? read.data === printed : read.error.issues.some(wantsText)
+    const typed = isText ? typedAt(document, [...path, key]) : undefined
+    const isRespelled = typed !== printed || value === null
+    if (typed !== undefined && (isRespelled || (which === 'all' && !read.success)))
+      Reflect.set(parent, key, typed)
   }
-  return isChanged
 }
 
-/** Returns the source text of the number or boolean at `path`. */
+function wantsText(issue: Issue): boolean {
+  if (issue.path.length > 0) return false
+  if (issue.code === 'invalid_union') return issue.errors.flat().some(wantsText)
+  return issue.code === 'invalid_type' && issue.expected === 'string'
+}
+
+/** Returns the source text of the scalar at `path`, unless the scalar stands for no value at all. */
 function typedAt(document: Document, path: Path): string | undefined {
   let node = document.contents as Node | null | undefined
   for (const step of path) {
@@ -241,7 +262,10 @@ function typedAt(document: Document, path: Path): string | undefined {
   }
   if (isAlias(node)) node = node.resolve(document)
   if (!isScalar(node)) return undefined
-  return typeof node.value === 'number' || typeof node.value === 'boolean' ? node.source : undefined
+  if (node.value !== null) return node.source
+  // JSON quotes all text, so its null is never a word.
+  const isJson = isMap(document.contents) && document.contents.flow === true
+  return !isJson && node.source?.toLowerCase() === 'null' ? node.source : undefined
 }
 
 /** The key that a failure names when the whole text is invalid. */
@@ -342,19 +366,22 @@ type Def = {
   readonly shape?: Readonly<Record<PropertyKey, z.core.$ZodType>>
   readonly element?: z.core.$ZodType
   readonly valueType?: z.core.$ZodType
+  readonly options?: readonly z.core.$ZodType[]
+  readonly getter?: () => z.core.$ZodType
 }
 const defOf = (schema: z.core.$ZodType): Def => schema._zod.def as Def
 
 /** Strips defaults, optionals and preprocessing from a schema. */
 function bare(schema: z.core.$ZodType): z.core.$ZodType {
-  const { innerType, in: before, out } = defOf(schema)
+  const { getter, innerType = getter?.(), in: before, out } = defOf(schema)
   if (innerType !== undefined) return bare(innerType)
   if (before === undefined || out === undefined) return schema
   return bare(before._zod.def.type === 'transform' ? out : before)
 }
 
 function child(schema: z.core.$ZodType, step: PropertyKey): z.core.$ZodType | undefined {
-  const { shape = {}, element, valueType } = defOf(schema)
+  const { shape = {}, element, options, valueType } = defOf(schema)
+  if (options !== undefined) return options.map((option) => child(bare(option), step)).find(Boolean)
   return Object.hasOwn(shape, step) ? shape[step] : (element ?? valueType)
 }
 

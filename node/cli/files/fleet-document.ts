@@ -17,6 +17,7 @@ import type { Io } from '../invocation.ts'
 import { readBytes } from '../input/text-input.ts'
 import { checked, mistake, type Source } from './documents.ts'
 import { hostRenderer, type RenderedHost } from '../../features/fleets/rules/host-terms.ts'
+import { fileSchema } from '../../base/config/config-schema.ts'
 
 const names = z.array(z.string()).max(SITES_MAX)
 
@@ -102,8 +103,11 @@ function tableOf(source: Source, io: Io): Row[] {
 
 export const render = (source: Source, row: Row): Rendered => renderWith(source, row, renderer(row.cells))
 
-export const renderHost = (source: Source, row: Row): RenderedHost =>
-  renderWith(source, row, hostRenderer(row.cells))
+export function renderHost(source: Source, row: Row): RenderedHost {
+  // The hosts validate the configuration, and they get it as JSON.
+  source.keepSpelling(fileSchema, ['host', 'config'])
+  return renderWith(source, row, hostRenderer(row.cells))
+}
 
 function renderWith<T extends Partial<Pick<Rendered, 'spec' | 'timeZone'>>>(
   source: Source,

@@ -17,7 +17,7 @@ export class Value {
     this.#scene = scene
     this.#path = path
     this.#raw = merged(raw) ?? undefined
-    if (path.length === 0) scene.document.check(numbersAsTyped)
+    if (path.length === 0) scene.document.keepSpelling(withoutNumbers)
   }
 
   get key(): string {
@@ -116,15 +116,14 @@ function merged(raw: unknown): unknown {
   )
 }
 
-/**
- * A schema that demands a string in place of every number. The document then substitutes each number's source text, so
- * that the version 1.10 does not become 1.1.
- */
-const numbersAsTyped = z.unknown().superRefine((whole, context) => {
-  const visit = (input: unknown, path: PropertyKey[]): void => {
-    if (typeof input === 'number') context.addIssue({ code: 'invalid_type', expected: 'string', input, path })
-    else if (typeof input === 'object')
-      for (const [key, each] of Object.entries(input ?? {})) visit(each, [...path, key])
-  }
-  visit(whole, [])
-})
+/** Every number of a Compose file is read as text, so that the version 1.10 does not become 1.1. */
+const withoutNumbers: z.ZodType = z.union([
+  z.string(),
+  z.boolean(),
+  z.null(),
+  z.array(z.lazy(() => withoutNumbers)),
+  z.record(
+    z.string(),
+    z.lazy(() => withoutNumbers),
+  ),
+])
