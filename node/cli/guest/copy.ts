@@ -34,16 +34,28 @@ export async function runCopy(session: Session): Promise<number> {
 type Ask = (more?: object) => Promise<Ticket>
 
 async function copyIn(session: Session, ask: Ask, typed: string): Promise<number> {
-  const path = await realpath(resolve(session.io.cwd, typed)).catch(() => usage(`there is no file ${typed}`))
+  const named = resolve(session.io.cwd, typed)
+  const path = await realpath(named).catch(() => usage(`there is no file ${typed}`))
   const isContent = /(^|\/)\.$/.test(typed)
   // Archiving `.` also copies the folder's own owner and mode, so without --archive only its entries are listed.
   const content = async (): Promise<string[]> => (session.has('archive') ? ['.'] : readdir(path))
   const names = isContent ? await content() : [basename(path)]
-  const ticket = await ask({ entry: isContent ? '.' : basename(path) })
+  const ticket = await ask({ entry: isContent ? '.' : basename(named) })
   const words = ['-cf', '-', '--numeric-owner', '-C', isContent ? path : dirname(path), '--null', '-T', '-']
-  const tar = spawn('tar', words)
+  const isRenamed = !isContent && basename(named) !== basename(path)
+  const tar = spawn('tar', isRenamed ? [...renameTo(basename(named)), ...words] : words)
   tar.stdin.on('error', () => {}).end(names.map((name) => `${name}\0`).join(''))
   return carry(session, ticket, tar, 'sends')
+}
+
+/**
+ * Returns the option with which tar gives the top entry the name that was typed, which differs if that name is a link.
+ * The flag S leaves the targets of symbolic links within a folder unchanged.
+ */
+function renameTo(name: string): string[] {
+  // The tar of macOS and Windows is bsdtar, in whose replacements ~ stands for the match.
+  if (process.platform !== 'linux') return ['-s', `,^[^/]*,${name.replaceAll(/[\\~]/g, '\\$&')},S`]
+  return ['--transform', `s,^[^/]*,${name.replaceAll(/[\\&,]/g, '\\$&')},S`]
 }
 
 /** Copies files out of a container. No local file is replaced until all files have arrived. */
