@@ -15,7 +15,9 @@ export const ALERT_TEST: Command = {
   name: 'alert test',
   summary: 'Send a test alert to each target, and show whether it arrived',
   about:
-    'The peer sends it, with the configuration and the proxy that it runs with; where no peer runs, this command does. Exits with 0 if ' +
+    'For alerts by mail, add `alerts: { mailTo: [ops@example.org], mailServer: "smtp://USER:PASSWORD@HOST" }` to ' +
+    '/etc/godwit/config.yaml, and type `systemctl restart godwit`, which leaves VMs running. ' +
+    'The peer sends the test, with the configuration and the proxy that it runs with; where no peer runs, this command does. Exits with 0 if ' +
     'every target has taken it, with 1 if one has not, and with 7 if one cannot confirm it, as syslog over UDP, or has not answered within --timeout.',
   examples: [
     ['alert test', 'a line for each target'],

@@ -33,7 +33,8 @@ export function sendTest(
   const deliveries = targets.map(({ name }): DeliveryView => ({ target: name, result: 'unconfirmed', why }))
   const soFar = (): DeliveryView[] => [...deliveries]
   if (targets.length === 0) {
-    const next = 'set one of the keys alerts.* of `godwit config show`, then restart the peer'
+    const next =
+      'set alerts.mailTo and alerts.mailServer, or another key alerts.*, then restart the peer; godwit alert test --help has an example'
     done(failed({ code: 'USAGE', why: `${peer} has no target for alerts`, next }))
     return soFar
   }

@@ -20,8 +20,10 @@ export type MailTerms = { readonly server: string; readonly from: string; readon
 export const mail = (terms: MailTerms): AlertTarget =>
   targetOf(`alerts.mailTo ${terms.to}`, (message) =>
     send(terms, message).catch((error: NodeJS.ErrnoException) => {
+      if (error.code === 'ETIMEDOUT' || error.name === 'AbortError') throw new Error(NO_ANSWER)
+      const isAbsent = error.code === 'ECONNREFUSED' && terms.server === 'smtp://localhost'
       throw new Error(
-        error.code === 'ETIMEDOUT' || error.name === 'AbortError' ? NO_ANSWER : describeError(error),
+        isAbsent ? 'this host runs no mail server: name one with alerts.mailServer' : describeError(error),
       )
     }),
   )
