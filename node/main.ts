@@ -3,7 +3,7 @@ import { homedir } from 'node:os'
 import { IS_CLIENT } from './base/version.ts'
 import type { Io } from './cli/invocation.ts'
 import { runCli } from './cli/program.ts'
-import { exitWith, watchStreams } from './cli/streams.ts'
+import { exitWith, outputClosed, watchStreams } from './cli/streams.ts'
 
 const io: Io = {
   out: (text) => void process.stdout.write(text),
@@ -23,6 +23,7 @@ const io: Io = {
     process.on('SIGINT', run)
     return () => process.off('SIGINT', run)
   },
+  outputClosed,
   stopped: () =>
     new Promise((resolve) => {
       for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) process.once(signal, resolve)

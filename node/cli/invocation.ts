@@ -33,6 +33,8 @@ export type Io = {
   readonly connect?: () => Outcome<ControlClient>
   /** Replaces the source of random 32-byte keys, so that a simulation is deterministic. */
   readonly newKey?: () => Buffer
+  /** Resolves when nobody reads standard output any more. */
+  readonly outputClosed?: () => Promise<void>
   /** Resolves with the name of the signal that stops this process. */
   stopped(): Promise<string>
 }

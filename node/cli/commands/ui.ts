@@ -7,7 +7,7 @@ export const UI: Command = {
   summary: 'Open the mesh in a browser, with consoles, power, moves, snapshots and rollouts',
   about:
     'This command serves the page on 127.0.0.1 until Ctrl-C, and prints an address that works once. Each action is a command ' +
-    'that runs here, with your rights. From another machine: ssh -L 4790:127.0.0.1:4790 HOST godwit ui --port 4790.',
+    'that runs here, with your rights. From another machine: ssh -t -L 4790:127.0.0.1:4790 HOST godwit ui --port 4790.',
   options: [
     { flags: '--port <port>', summary: 'listen on this port', otherwise: 'a free one' },
     { flags: '--no-open', summary: 'only print the address, and start no browser' },

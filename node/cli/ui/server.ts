@@ -57,7 +57,8 @@ export async function serveUi(session: Session): Promise<number> {
   session.io.out(`${address}\n`)
   session.note('The address works once. Ctrl-C ends the page; jobs that it has started go on.')
   using _ = session.values['open'] === false ? undefined : openBrowser(session.io, address)
-  await untilInterrupted(session)
+  const interrupted = untilInterrupted(session)
+  await Promise.race([interrupted, session.io.outputClosed?.() ?? interrupted])
   for (const socket of sockets.clients) socket.terminate()
   server.close().closeAllConnections()
   return INTERRUPTED
