@@ -31,13 +31,13 @@ for folder in proc/sys/{fs,kernel,vm}; do mount --bind -o ro $folder $folder; do
 cat /proc/sys/kernel/random/uuid >.boot-id
 mount --bind .boot-id proc/sys/kernel/random/boot_id
 
-rm -rf etc/{godwit,qemu,default/godwit,environment,resolv.conf,localtime,machine-id} usr/share/godwit
+rm -rf etc/{godwit,qemu,default/godwit,environment,hosts,hostname,resolv.conf,localtime,machine-id} usr/share/godwit
 tr -d - <.boot-id >etc/machine-id
 hostname >etc/hostname
 echo '127.0.0.1 localhost' >etc/hosts
 echo "nameserver $resolver" >etc/resolv.conf
 grep -q ^godwit: etc/group || echo godwit:x:471: >>etc/group
-cp "$shared/certificate.pem" etc/ssl/certs/ca-certificates.crt
+cp --remove-destination "$shared/certificate.pem" etc/ssl/certs/ca-certificates.crt
 
 mount -t tmpfs -o mode=755 local usr/local
 mkdir -p usr/local/{bin,sbin} usr/lib/godwit
