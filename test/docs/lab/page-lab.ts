@@ -12,7 +12,7 @@ import { type Lab, openLab } from '../../lab/lab.ts'
 import { openMachine } from '../../lab/machine.ts'
 import { run } from '../../lab/namespaces.ts'
 import { LAPTOP, type Situation } from '../situation.ts'
-import { cloudImage, writeTinyGuest } from './downloads.ts'
+import { cloudImage, installGuestfish, writeTinyGuest } from './downloads.ts'
 import { Host } from './host.ts'
 import { DOMAINS, Servers, SERVERS_ADDRESS } from './servers.ts'
 
@@ -77,6 +77,7 @@ export class PageLab {
       serve: () => void this.#servers.mirror.files.set(url.replace('https://', ''), { file: file() }),
       registry: () => this.#servers.openRegistry(),
       mail: () => this.#servers.openMail(),
+      guestfish: () => installGuestfish(host),
       // The lab's systemctl and systemd-notify use the rest.
       start: () => host.start(),
       stop: () => host.stop(),
