@@ -1,15 +1,27 @@
 hosts: [quay]
+guest: small
+before: |
+  lab until 'godwit vm exec web -- mkdir -p /srv/shop'
+  godwit vm exec web 'cd /srv/shop; echo coffee,2.80 >prices.csv; echo coffee,40 >stock.csv; sync'
 commands:
   godwit backup list /var/backups/godwit -c name,site,time,scheduled,added:
     before: lab until 'godwit backup list /var/backups/godwit | grep -w web'
-  godwit vm files web --from /var/backups/godwit ls /etc: &guestfish
-    lacks: guestfish, and a kernel for its helper VM; test/drills/server-snapshots.test.ts reads files where guestfish is installed
-  godwit vm files web --from /var/backups/godwit get /etc/hosts --to hosts: *guestfish
-  cat hosts: *guestfish
-  godwit vm files web --from /var/backups/godwit get /etc/ssh --to ssh: *guestfish
-  godwit vm files web --from /var/backups/godwit tar /etc/ssh --to ssh.tar: *guestfish
-  tar -tf ssh.tar: *guestfish
-  godwit backup restore /var/backups/godwit web --yes:
-    varies: before-\d[\d-]+
+  export AWS_ACCESS_KEY_ID=YOUR_ID AWS_SECRET_ACCESS_KEY=YOUR_SECRET: &bucket
+    lacks: an S3 server; test/drills/backups.test.ts writes backups to a bucket
+  godwit vm backup web --to s3://acme/godwit --endpoint https://s3.example.com: *bucket
+  godwit backup key s3://acme/godwit > bucket.key: *bucket
+  godwit backup list s3://acme/godwit: *bucket
+  apt install guestfish:
+    before: lab guestfish
+    lacks: apt; the lab installs the same program from test/guest/guestfish.sh
+  godwit vm files web --from /var/backups/godwit ls /srv/shop:
+    before: godwit vm exec web -- rm /srv/shop/prices.csv
+    seconds: 400
+  godwit vm files web --from /var/backups/godwit get /srv/shop/prices.csv --to prices.csv:
+    seconds: 400
+  godwit vm files web --from /var/backups/godwit get /srv/shop --to shop:
+    seconds: 400
   godwit backup restore /var/backups/godwit --all --key-file backup.key --yes:
     before: godwit vm delete web web-saved --yes
+  godwit backup drill /var/backups/godwit web --check 'test -s /srv/shop/prices.csv':
+    seconds: 240

@@ -27,4 +27,4 @@ commands:
       lab plug mast
       lab until 'godwit raft health --group site'
       lab plug heron
-      godwit wait vm/web --for armed
+      godwit wait vm/web --for in-sync

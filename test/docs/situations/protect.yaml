@@ -17,5 +17,6 @@ commands:
   godwit vm snapshot list web -c snapshot,current:
     varies: before-\d[\d-]+
   godwit vm restore web --at 30s --yes:
-    before: sleep 30
-    varies: before-\d[\d-]+
+    eventually: true
+  godwit vm points web -c time,cause:
+    varies: '[a-z-]+$'

@@ -21,7 +21,7 @@ commands:
       lab until 'godwit raft list --filter group=mesh -o json | jq -e ".items[0].voters | length == 3"'
       lab unplug quay
       lab unplug heron
-      lab until 'godwit site recover harbour --to hill --dry-run'
+      lab until '[ $(godwit raft health -c reachable 2>/dev/null | grep -c ^no) = 2 ]'
     exit: 4
     eventually: true
   godwit site recover harbour --to hill --dry-run:
@@ -45,3 +45,5 @@ commands:
   godwit vm list -c name,site,state,safe:
     before: lab until 'godwit vm list -o json | jq -e "all(.items[]; .safeAt and .unprotected == null)"'
     eventually: true
+  godwit vm replica delete web --yes:
+    varies: \d+ recovery points?

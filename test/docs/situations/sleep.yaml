@@ -1,12 +1,15 @@
 hosts: [quay, heron]
 guest: none
+# The lab acts as a smart plug.
 config:
-  quay: { sleep: { wakeCommand: [touch, /root/woken] } }
-  heron: { sleep: { command: [touch, /root/asleep] } }
+  quay: { sleep: { wakeCommand: [lab, plug, heron] } }
+  heron: { sleep: { command: [lab, unplug, heron] } }
 commands:
   godwit peer sleep heron --dry-run:
     eventually: true
-  godwit peer sleep heron --test: &firmware
-    lacks: firmware that wakes a host; test/drills/sleep.test.ts puts a host to sleep and wakes it
-  godwit peer sleep heron: *firmware
-  godwit peer wake heron: *firmware
+  godwit peer sleep heron --test:
+    seconds: 240
+  godwit peer sleep heron:
+    seconds: 240
+  godwit peer list -c name,state:
+    before: lab until 'godwit peer list | grep asleep'

@@ -9,8 +9,10 @@ commands:
     - exit: 1
     - eventually: true
   godwit status:
-    - eventually: true
+    - before: lab until 'godwit status | grep -e --forward'
+      varies: ', for .*|\d+:80'
     # The file with which heron tests its disk becomes a read-only mount.
     - before: |
         ssh heron 'cd /var/lib/godwit && touch probe && mount --bind -o ro probe probe'
         lab until 'godwit status | grep EROFS'
+      varies: ', for .*'

@@ -1,0 +1,14 @@
+# Without heron, the log copy of hill can only be on quay.
+hosts: [quay, mast]
+guest: none
+commands:
+  godwit raft health --group site/hill -c peer,kind,reachable:
+    seconds: 240
+    before: |
+      lab until 'godwit raft list -c group,role,commit | grep "site/hill *copy *[1-9]"'
+      lab unplug mast
+      lab until 'godwit status | grep "is cut off"'
+    exit: 4
+    eventually: true
+  godwit raft list -c group,leader,voters --filter group=site/hill:
+    before: lab until 'godwit raft list -c group,role | grep "site/hill *leader"'
