@@ -33,7 +33,7 @@ export const FLEET_ORDERS = {
 
   *'fleet.order'(context, call) {
     const { agreement, config } = context
-    const { dryRun, name, order, site = config.identity.siteName } = call.params
+    const { name, order, site = config.identity.siteName } = call.params
     const check = `godwit fleet show ${name} --site ${site}`
     yield* atNamedLeader(context, call, { check, timeoutMs: ORDER_MS })
     if (fleetNamed(agreement.mesh.state, name)?.isOfHosts && order !== 'hold' && order !== 'resume')

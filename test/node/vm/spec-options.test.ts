@@ -6,7 +6,7 @@ const words = { description: 'for the test', summary: 'for the test' }
 Object.assign(SPEC_OPTIONS, {
   clockBase: { ...words, word: 'base', choices: ['utc', 'localtime'] },
   videoMiB: { ...words, word: 'size', min: 1, max: 256 },
-  serial: { ...words, word: 'text', pattern: /^\w+$/, lengthMax: 20 },
+  serial: { ...words, word: 'text', pattern: /^\w+$/, advice: 'write a word', lengthMax: 20 },
   balloon: { ...words, isSwitch: true },
 } satisfies Record<string, SpecOption>)
 const { served, type } = await import('../cli/support.ts')
