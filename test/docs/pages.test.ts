@@ -93,3 +93,9 @@ test('every situation has a page, and names only commands of that page', (t) => 
   for (const page of PAGES)
     t.notThrows(() => t.deepEqual(misfits(situationOf(page), commandsOf(read(page))), [], page), page)
 })
+
+test('the guides have at most 40,000 words', (t) => {
+  const guides = pages.filter((page) => page.startsWith('docs/guides/'))
+  const words = guides.flatMap((page) => read(page).match(/\S+/g) ?? []).length
+  t.true(words <= 40_000, `they have ${words}: move rules for rare cases to docs/reference/rules/`)
+})

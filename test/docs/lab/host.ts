@@ -25,8 +25,9 @@ const LOGIN = [
   ],
   [`TZ=Etc/GMT${HOURS_WEST < 0 ? '' : '+'}${HOURS_WEST}`],
 ].flat()
+/** A peer that is told to emulate its guests does not report the lack of KVM as a problem. */
 const UNIT =
-  'set -a; [ ! -e /etc/default/godwit ] || . /etc/default/godwit; NOTIFY_SOCKET=lab; exec godwit up'
+  'set -a; GODWIT_DRIVER=tcg; [ ! -e /etc/default/godwit ] || . /etc/default/godwit; NOTIFY_SOCKET=lab; exec godwit up'
 
 type Place = {
   readonly name: string

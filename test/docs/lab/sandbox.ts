@@ -1,13 +1,14 @@
 /**
- * Runs page-run.ts in namespaces of its own. A page sees no process, network or disk device of this machine, and cannot set
+ * Runs page-run.ts in namespaces of its own. A page sees no process, network or real disk of this machine, and cannot set
  * its clock. When the run ends, the kernel ends every process of the page, and removes its networks and mounts.
  */
-import { spawn } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { openBundle } from '../../../node/bundle.js'
 import { qemu10 } from '../../guest/qemu-10.ts'
 import { useOwnGroups } from '../../lab/control-groups.ts'
 import { ENV } from '../../lab/namespaces.ts'
@@ -41,6 +42,8 @@ export async function typeInSandbox(
   // The sandbox has no network, so everything is downloaded first.
   qemu10()
   await fillCache(situationOf(page))
+  // The hosts may not write to the checkout, and a peer without the bundle needs several times the CPU to start.
+  if (openBundle() === undefined) execFileSync(process.execPath, [join(ROOT, 'node/packaging/bundler.ts')])
   const folder = mkdtempSync(join(tmpdir(), `godwit-docs-${nameOf(page)}-`))
   const scratch = join(folder, 'scratch')
   report(`${page}: the transcript is ${folder}/transcript.txt`)
