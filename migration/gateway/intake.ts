@@ -16,6 +16,7 @@ import { chunkCount, chunkLength } from '../../storage/images/manifest.ts'
 import { CHUNKS } from './ledger.ts'
 import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
 import { CONTENT, openFileSink, openStoreSink, type Sink } from './sink.ts'
+import { isoFault, needsIsoHead } from '../../storage/images/iso-size.ts'
 
 /** The file in an import's folder that records its source, to be shown to the operator. */
 export const SOURCE = 'source'
@@ -144,12 +145,16 @@ export class Intake {
   }
 
   async #checkFormat(content: Uint8Array): Promise<void> {
-    const found = inspect(this.#terms.format, Buffer.from(content.subarray(0, HEAD_BYTES)), this.bytes)
+    const head = Buffer.from(content.subarray(0, HEAD_BYTES))
+    const found = inspect(this.#terms.format, head, this.bytes)
     if (found.kind === 'refused') throw this.#invalid(withFile(found.why, this.#source))
-    // VHD and DMG files may be recognisable only by their last bytes. They go through the import of local files, which
-    // detects them and also pads sizes that are not whole sectors.
     const isRaw = found.kind === 'disk' && found.format === 'raw' && this.#terms.container === undefined
-    const isPlain = this.#terms.format === 'raw' || !/\.(vhd|dmg)(\?.*)?$/i.test(this.#source)
+    const cut = isRaw && this.#terms.format === 'auto' ? isoFault(head, this.bytes) : undefined
+    if (cut !== undefined) throw this.#invalid(cut)
+    // The first chunk does not suffice to check VHD, DMG and some UDF files. They go through the import of local files,
+    // which also pads sizes that are not whole sectors.
+    const needsFile = /\.(vhd|dmg)(\?.*)?$/i.test(this.#source) || needsIsoHead(head, this.bytes)
+    const isPlain = this.#terms.format === 'raw' || !needsFile
     const kind = isRaw && isPlain && this.bytes % SECTOR_BYTES === 0 ? 'store' : 'file'
     if (this.#sink === undefined) await this.#openSink(kind)
   }

@@ -38,6 +38,7 @@ import { openSource } from './recognition.ts'
 import { leftComments, whyOfNameless, withName } from './report.ts'
 import { type Paths, type Source, startOf } from './source.ts'
 import { WorkFiles } from './work-files.ts'
+import { ISO_HEAD_BYTES, isoFault } from '../../../storage/images/iso-size.ts'
 
 const PROGRESS_MS = 5_000
 
@@ -242,9 +243,12 @@ async function create(
 }
 
 /** Returns the format for `image.import`. It refuses a disk that refers to other files, before any disk is stored. */
-async function formatOf({ format, key }: ForeignDisk, path: string): Promise<string> {
+async function formatOf({ format, isDisc, key }: ForeignDisk, path: string): Promise<string> {
   const kind = inspect(format ?? 'auto', await startOf(path, HEAD_BYTES))
   if (kind.kind !== 'disk')
     refuse(`${key}: ${kind.kind === 'refused' ? kind.why : 'it is an archive, and no disk'}`)
+  const cut =
+    isDisc && kind.format === 'raw' && isoFault(await startOf(path, ISO_HEAD_BYTES), (await stat(path)).size)
+  if (cut) refuse(`${key}: ${cut}`)
   return format ?? 'auto'
 }

@@ -45,6 +45,7 @@ import { openPipe } from './pipe-source.ts'
 import { copyToScratch } from './scratch-copy.ts'
 import { contentOf, entriesOf, FileInput, type Member, membersOf } from './tar.ts'
 import { unpack } from './unpacker.ts'
+import { ISO_HEAD_BYTES, isoFault } from '../../images/iso-size.ts'
 
 export type SourceTerms = ConversionTerms & {
   /** The format of the source. `raw` accepts any bytes. */
@@ -113,7 +114,7 @@ export async function claim(
 /** Unwraps a source down to its disk, and tracks everything that has to be checked and closed at the end. */
 class Opening {
   readonly closers: (() => Promise<void> | void)[] = []
-  readonly checks: (() => Promise<void>)[] = []
+  readonly checks: (() => Promise<void> | void)[] = []
   readonly notes: string[] = []
   progress: Claimed['progress']
   readonly #label: string
@@ -212,9 +213,15 @@ class Opening {
     const isPlain = format !== 'raw' || this.#terms.format === 'raw'
     const vhdBytes = isPlain ? undefined : fixedVhdBytes(last, part.length)
     const length = vhdBytes ?? part.length
+    if (!isPlain) this.#checkIso(await readAt(file, part.start, Math.min(ISO_HEAD_BYTES, length)), length)
     if (format === 'raw') this.noteFilling(length)
     const isWhole = part.start === 0 && length === size
     return { kind: 'file', path, format, ...(!isWhole && { part: { start: part.start, length } }) }
+  }
+
+  #checkIso(head: Buffer, fileBytes: number): void {
+    const fault = isoFault(head, fileBytes)
+    if (fault !== undefined) throw this.#invalid(fault)
   }
 
   noteFilling(bytes: number): void {
@@ -243,6 +250,10 @@ class Opening {
       // The rest of the archive is read at the end, to detect a second disk and to prove that the archive is complete.
       this.checks.push(() => this.#checkRest(members, member, stream))
       return this.stream(new ByteStream(contentOf(member, stream, this.#label)), this.#deeper(depth))
+    }
+    if (kind.format === 'raw' && this.#terms.format === 'auto') {
+      const head = Buffer.from(await stream.peek(ISO_HEAD_BYTES))
+      this.checks.push(() => this.#checkIso(head, stream.position))
     }
     if (kind.format === 'raw') return { kind: 'stream', stream }
     if (this.#scratch === undefined)
