@@ -88,13 +88,24 @@ const NEEDS: readonly Need[] = [
     }
     return undefined
   },
-  ({ nics }, { networks }, mesh) =>
-    firstDefined(nics, ({ network: name }) =>
-      name === undefined || networks === undefined
-        ? undefined
-        : whyNoNetwork((mesh && networkNamed(mesh, name)) ?? { name }, networks),
+  ({ nics }, { deniedBridges = [] }) =>
+    firstDefined(nics, ({ bridge = '' }) =>
+      deniedBridges.includes(bridge)
+        ? `does not allow guests on bridge ${bridge}: add the line \`allow ${bridge}\` to /etc/qemu/bridge.conf there`
+        : undefined,
     ),
+  ({ nics }, { networks }, mesh) =>
+    firstDefined(nics, ({ network: name }) => {
+      if (name === undefined || networks === undefined) return undefined
+      const network = mesh && networkNamed(mesh, name)
+      const why = whyNoNetwork(network ?? { name }, networks)
+      // Installing the programs for networks would not help if the mesh has no such network.
+      return why && mesh && !network ? `knows no network ${name}; ${bridgeAdvice(name)}` : why
+    }),
 ]
+
+/** The advice for a NIC that names an unknown network, as `--nic vmbr0` does. */
+export const bridgeAdvice = (name: string): string => `for a bridge of the host, write --nic bridge=${name}`
 
 export function whyNoNetwork(
   { name, subnet }: { readonly name: string; readonly subnet?: string },

@@ -76,6 +76,8 @@ const abilities = record({
   /** The CPU levels that guests can have, the highest last. Absent in versions without machine layout 3. */
   cpuLevels: optional(looseList(text(32), 16)),
   bridges: looseList(text(15), HOST_BRIDGES_MAX),
+  /** The host's bridges that guests may not join. */
+  deniedBridges: optional(looseList(text(15), HOST_BRIDGES_MAX)),
   /** The host's bridges that filter by VLAN. */
   vlans: looseList(text(15), HOST_BRIDGES_MAX),
   /** The host's named devices that cannot currently be given to a guest. */

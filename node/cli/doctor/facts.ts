@@ -54,7 +54,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
   ])
   const host = procFacts({ folder: existing(dataDir) })
   const { bridges: found, hardware = [], uefi, vlans } = hostAbilities(undefined)
-  const denied = await deniedBridges([...new Set([...found, ...config.bridges])])
+  const denied = deniedBridges([...new Set([...found, ...config.bridges])])
   const stranded = await Promise.all(
     vlans.map(async (bridge) =>
       (await strandedVlans(bridge).catch(() => [])).map((vlan) => [bridge, vlan] as const),

@@ -52,9 +52,10 @@ export async function allowBridges(
 }
 
 /** Returns the bridges that guests may not join, or an empty list if this user cannot read bridge.conf. */
-export async function deniedBridges(bridges: readonly string[]): Promise<string[]> {
-  const text = await ruleTextOf(BRIDGE_CONF)
-  return text === undefined ? [] : bridges.filter((bridge) => !isAllowed(text, bridge))
+export function deniedBridges(bridges: readonly string[]): string[] {
+  const text = textOf(BRIDGE_CONF, 'utf8')
+  const isUnreadable = text === '' && existsSync(BRIDGE_CONF) && process.getuid?.() !== 0
+  return isUnreadable ? [] : bridges.filter((bridge) => !isAllowed(text, bridge))
 }
 
 /**

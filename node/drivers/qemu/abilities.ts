@@ -6,7 +6,7 @@ import { machine } from 'node:os'
 import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { textOf } from '../../base/files.ts'
-import { filtersVlans, hostBridges } from '../network/bridges.ts'
+import { deniedBridges, filtersVlans, hostBridges } from '../network/bridges.ts'
 import { networkAbilities } from '../network/linux/needs.ts'
 import { installedFirmware } from './firmware.ts'
 import { levelsWith } from '../../vm/cpu-levels.ts'
@@ -36,6 +36,7 @@ const hardwareOfHost = (): string[] => [
  */
 export function hostAbilities(features: readonly string[] | undefined): Abilities {
   const bridges = hostBridges().slice(0, HOST_BRIDGES_MAX)
+  const denied = deniedBridges(bridges)
   const cpuLevels =
     features === undefined ? (levels ??= levelsOfHost()) : levelsWith((each) => features.includes(each))
   return {
@@ -44,6 +45,7 @@ export function hostAbilities(features: readonly string[] | undefined): Abilitie
     v2: cpuLevels.length > 0,
     cpuLevels,
     bridges,
+    ...(denied.length > 0 && { deniedBridges: denied }),
     vlans: bridges.filter(filtersVlans),
     arch: machine(),
     hardware: hardwareOfHost(),

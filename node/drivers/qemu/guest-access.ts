@@ -3,11 +3,9 @@
  * guest's serial log.
  */
 import { existsSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { outputOf } from '../../../storage/files/workers/subprocess.ts'
 import type {
   CommandResult,
   ConsoleWire,
@@ -85,7 +83,7 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
       answer(ran, done)
       return () => stopping.abort()
     },
-    addresses: (vm, macs, done) => answer(addressesOf(agentOf(vm), macs), done),
+    addresses: (vm, macs, done) => answer(addressesOf(agentOf(vm), folderOf(vm.id), macs), done),
     ...folderAccess(folderOf, hypervisor.taps),
   }
 }
@@ -260,10 +258,16 @@ function notFound(error: unknown): CommandResult {
 
 type Card = { 'hardware-address'?: string; 'ip-addresses'?: { 'ip-address'?: unknown }[] }
 
-async function addressesOf(agent: Promise<GuestAgent>, macs: readonly string[]): Promise<GuestAddress[]> {
+async function addressesOf(
+  agent: Promise<GuestAgent>,
+  folder: MachineFolder,
+  macs: readonly string[],
+): Promise<GuestAddress[]> {
   const asked = agent.then((each) => each.execute('guest-network-get-interfaces', {}, ADDRESSES_MS))
   const cards = await asked.catch(() => undefined)
-  const found = Array.isArray(cards) ? cards.flatMap(addressesOfCard) : await neighbourTable()
+  const found = Array.isArray(cards)
+    ? cards.flatMap(addressesOfCard)
+    : await (await import('./neighbours.ts')).neighboursOf(folder, macs)
   return found.filter(({ mac }) => macs.includes(mac))
 }
 
@@ -273,14 +277,3 @@ const addressesOfCard = (card: Card): GuestAddress[] =>
     mac: (card['hardware-address'] ?? '').toLowerCase(),
     source: 'agent',
   }))
-
-/** Returns the host's ARP and NDP entries. Without iproute2 it returns only the ARP entries. */
-async function neighbourTable(): Promise<GuestAddress[]> {
-  const text = await outputOf(['ip', 'neighbour', 'show'], ADDRESSES_MS)
-  const lines = text === '' ? await readFile('/proc/net/arp', 'utf8').catch(() => '') : text
-  return lines.split('\n').flatMap((line) => {
-    const [address = ''] = line.split(' ')
-    const mac = /\b([0-9a-f]{2}(?::[0-9a-f]{2}){5})\b/i.exec(line)?.[1]?.toLowerCase()
-    return mac === undefined || line.trim().endsWith(' FAILED') ? [] : [{ address, mac, source: 'neighbour' }]
-  })
-}

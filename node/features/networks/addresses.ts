@@ -26,6 +26,7 @@ import { proposeSite, retryOutdated } from '../../toolkit/logs.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { isOnNetwork } from '../../state/site-rights.ts'
 import type { Context } from './context.ts'
+import { bridgeAdvice } from '../../placement/needs.ts'
 
 type Issue = Omit<Extract<SiteCommand, { kind: 'address-issue' }>, 'holder'>
 type Vm = { readonly id: VmId; readonly spec: string; readonly addresses?: IssuedAddress[] | undefined }
@@ -163,8 +164,9 @@ function nextIssue(context: Context, name: string): Outcome<Issue> {
   const mesh = agreement.mesh.state
   const network = networkNamed(mesh, name)
   const pool = openPool(agreement.site.state, mesh)
+  const check = `godwit network list; ${bridgeAdvice(name)}`
   if (network === undefined)
-    return failed(agreement.mesh.lacks(NETWORKS) ?? { code: 'NOT_FOUND', what: 'network', name })
+    return failed(agreement.mesh.lacks(NETWORKS) ?? { code: 'NOT_FOUND', what: 'network', name, check })
   if (!isOnNetwork(mesh, config.identity.site, network.id))
     return failed({ code: 'SITE_LIMITED', what: 'a card', site: config.identity.siteName, network: name })
   const held = pool && freeAddresses(network, pool).find(({ address }) => !proposedBy(context).has(address))

@@ -19,17 +19,22 @@ export type AbilitiesByHost = ReadonlyMap<PeerId, Abilities | undefined>
 /**
  * Asks the connected hosts whose samples have not arrived yet for their abilities. A host that does not answer is
  * assumed to run an older release.
+ * @param needsBridge Whether hosts that deny a bridge are asked too. An operator may have allowed it a moment ago.
  */
-export function* learnAbilities(context: Context): Routine<AbilitiesByHost> {
+export function* learnAbilities(context: Context, needsBridge = false): Routine<AbilitiesByHost> {
   const { agreement, config, observation, ports } = context
   const learnt = new Map<PeerId, Abilities | undefined>()
   const connected = new Set([
     config.identity.peer,
     ...ports.transport.connected().filter((peer) => observation.liveness.reaches(peer)),
   ])
-  const unheard = Object.keys(agreement.site.state.hosts).filter(
-    (host) => connected.has(host) && observation.sample(host) === undefined,
-  )
+  const unheard = Object.keys(agreement.site.state.hosts).filter((host) => {
+    const sample = observation.sample(host)?.sample
+    return (
+      connected.has(host) &&
+      (sample === undefined || (needsBridge && sample.abilities?.deniedBridges !== undefined))
+    )
+  })
   yield* parallel(unheard, function* (host) {
     const answer = yield* attempt(ask(context, host, 'host.abilities', {}, { timeoutMs: ANSWER_MS }))
     if (answer.ok) learnt.set(host, answer.value.abilities as Abilities | undefined)
@@ -38,9 +43,13 @@ export function* learnAbilities(context: Context): Routine<AbilitiesByHost> {
 }
 
 /** Like `learnAbilities`, but first measures the round trips that the rules of a VM name. */
-export function* learnHosts(context: Context, rules: Rules | undefined): Routine<AbilitiesByHost> {
+export function* learnHosts(
+  context: Context,
+  rules: Rules | undefined,
+  needsBridge = false,
+): Routine<AbilitiesByHost> {
   yield* measureRoundTrips(context, rules)
-  return yield* learnAbilities(context)
+  return yield* learnAbilities(context, needsBridge)
 }
 
 /** Returns the newest machine layout that all peers of the mesh know, so that a VM can move to any of them. */

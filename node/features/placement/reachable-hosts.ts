@@ -51,7 +51,7 @@ const asSeen = (context: Context, hosts: readonly Host[], learnt?: AbilitiesByHo
       const lacksFolder = sample?.unknownDisksFolder !== undefined
       const criticalCheck = sample?.failedChecks?.find(({ state }) => state === 'critical')?.name
       const abilities =
-        sample?.abilities ?? learnt?.get(host.id) ?? abilitiesAsleep(context.agreement.site.state, host.id)
+        learnt?.get(host.id) ?? sample?.abilities ?? abilitiesAsleep(context.agreement.site.state, host.id)
       const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
       const published = { abilities, cannotWrite, criticalCheck, isDiskFull, lacksFolder, rttMs }
       return { ...host, published, available: why === '', why }

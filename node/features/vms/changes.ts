@@ -136,7 +136,7 @@ export function* changeAtLeader(
   const { agreement } = context
   const current = (): SiteVm =>
     agreement.site.state.vms[id] ?? refuse({ code: 'NOT_FOUND', what: 'vm', name: id })
-  const abilities = yield* learnAbilities(context)
+  const abilities = yield* learnAbilities(context, Object.hasOwn(params.changes, 'nics'))
   const disks = Object.hasOwn(params.changes, 'disks') ? yield* learnDisks(context, current()) : undefined
   const learnt = { abilities, disks }
   if (Object.hasOwn(params.changes, 'pool'))
@@ -317,7 +317,7 @@ export function hostRefuses(
 ): Failure | undefined {
   const spec = specOf({ spec: text })
   const host = hostsOf(logsOf(context.agreement), vm.id).find((each) => each.id === vm.host)
-  const abilities = context.observation.sample(vm.host)?.sample.abilities ?? told?.get(vm.host)
+  const abilities = told?.get(vm.host) ?? context.observation.sample(vm.host)?.sample.abilities
   // The host's abilities are checked only if the VM's hardware changes.
   const published = (abilities ?? told) &&
     changedKeys(specOf(vm), spec).atNextStart.length > 0 && { published: { abilities } }

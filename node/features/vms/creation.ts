@@ -156,7 +156,9 @@ export function* createNew(
 function* create(context: Context, order: Order): Routine<Created> {
   const { agreement } = context
   const { dryRun, replaces } = order
-  const abilities = yield* learnHosts(context, order.spec([]).placement)
+  const { nics, placement } = order.spec([])
+  const needsBridge = nics.some(({ kind }) => kind === 'bridge')
+  const abilities = yield* learnHosts(context, placement, needsBridge)
   const reachable = reachableHosts(context, abilities).filter(({ id }) => id === (order.required ?? id))
   const spec = order.spec(reachable)
   // Sealed secrets need the feature level FLEETS. A host of an older release would give the guest the placeholders in

@@ -10,6 +10,7 @@ const abilities = z.object({
   v2: z.boolean().describe('whether guests can have a CPU of the level x86-64-v2'),
   cpuLevels: z.array(z.string()).optional().describe('CPU levels that guests can have, the highest last'),
   bridges: z.array(z.string()),
+  deniedBridges: z.array(z.string()).optional().describe('bridges that guests may not join'),
   vlans: z.array(z.string()).describe('bridges that keep VLANs apart'),
   deviceFaults: z
     .array(z.object({ device: z.string(), why: z.string() }))
