@@ -75,6 +75,10 @@ const GUEST_WHY: Readonly<Record<string, readonly [say: string, next: (vm: strin
   off: ['the VM is off', (vm) => `godwit vm start ${vm}`],
   ended: ['the VM was shut down, or has moved', (vm) => `godwit vm show ${vm}`],
   'no-card': ['the VM has no network card', (vm) => `godwit vm console ${vm}`],
+  booting: [
+    'it does not answer yet, and the guest may still be booting',
+    (vm) => `again in a minute; godwit vm logs ${vm} shows how far it is`,
+  ],
   'no-address': ['its host knows no address of it', (vm) => `in ${vm}: install qemu-guest-agent`],
   layout: [
     'machine layout 1 has none',

@@ -357,7 +357,7 @@ export const FEATURES: readonly Feature[] = [
     level: OWNED_FACTS,
     name: 'versions of records, and labels of disks',
     gates:
-      'field `version` of VMs, `version`, `askedMs` and `membership` of `present-grant`, `renewed` of the members of fleets, `code` of their reports, `withdrawn` of a site, `origin` of `address-issue`, `reserved` of issued addresses, `noticeKeys` of `site-advice`, `nowMs` of `peer-update`; the time of most peers in `atMs` of `move-wish` and `carried`; commands `disk-label` and `origin-withdraw` of a site group',
+      'field `version` of VMs, `version`, `askedMs` and `membership` of `present-grant`, `renewed` of the members of fleets, `code` of their reports, `withdrawn` of a site, `origin` of `address-issue`, `reserved` of issued addresses, `noticeKeys` of `site-advice`, `nowMs` of `peer-update`, `cloud` of images; `ejected` in a spec; the time of most peers in `atMs` of `move-wish` and `carried`; commands `disk-label` and `origin-withdraw` of a site group',
     until:
       "a recovery of a site's log can undo a stop, a `vm set` or an update that the VM's host has already applied",
   },

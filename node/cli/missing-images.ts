@@ -10,6 +10,7 @@ import type { Answer } from '../rpc/operations.ts'
 import type { Session } from './session.ts'
 import { onceStored } from './waits/volume.ts'
 import { CONTAINER } from '../vm/runtimes.ts'
+import { typedIsos } from './iso-files.ts'
 
 /** An image that was downloaded, or that a dry run takes as downloaded. */
 type Obtained = { readonly name: string; readonly bytes: number }
@@ -59,6 +60,8 @@ async function obtain(
   name: string,
   reference: string | undefined,
 ): Promise<Obtained | number | undefined> {
+  const iso = session.has('dryRun') && typedIsos(session).find((each) => each.name === name)
+  if (iso) return { name, bytes: iso.bytes }
   const plan = await session.get('image.plan', { name }, PLAN_MS).catch((error: unknown) => {
     const failure = failureOf(error)
     if (failure.code === 'NOT_FOUND') return 'absent' as const

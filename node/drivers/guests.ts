@@ -42,6 +42,8 @@ export type Machine = {
    * the guest.
    */
   readonly spec?: string
+  /** When the QEMU of the guest was started on this host, in ISO 8601. */
+  readonly startedAt?: string
   /** Why the guest's process runs as root. Absent if it does not. */
   readonly whyRoot?: string
 }

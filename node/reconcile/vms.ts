@@ -282,6 +282,11 @@ export class Vms {
     return this.#vms.get(vm)?.machine?.spec
   }
 
+  /** Returns when the VM's running guest was started, if its driver tells that. */
+  startedAt(vm: VmId): string | undefined {
+    return this.#vms.get(vm)?.machine?.startedAt
+  }
+
   /** Returns the VMs whose QEMU runs as root. */
   rootGuests(): { name: string; why: string }[] {
     return [...this.#vms.values()].flatMap((local) =>

@@ -86,6 +86,7 @@ export const foundImage = z.object({
   bytes: z.number(),
   dataBytes: z.number(),
   container: imageView.shape.container,
+  cloud: imageView.shape.cloud,
   project: z.string().optional(),
 })
 

@@ -363,6 +363,16 @@ export const reportedVm = vmView.omit({
 })
 export const vmPage = z.object({ vms: z.array(reportedVm), more: z.boolean() })
 
+const catalogWord = z.string().regex(/^[ -~]{1,64}$/)
+export const cloudImage = z.object({
+  name: catalogWord.describe('in the catalog'),
+  user: catalogWord.describe('default user of the image'),
+  arch: catalogWord,
+  firmware: exactly(catalogWord),
+  cpuModel: exactly(catalogWord),
+})
+export type CloudImage = z.infer<typeof cloudImage>
+
 export const imageView = z.object({
   id: z.string(),
   name: z.string(),
@@ -379,6 +389,7 @@ export const imageView = z.object({
       digest: exactly(z.string().regex(DIGEST)).describe('of what it was converted from'),
     }),
   ).describe('absent for the image of a disk'),
+  cloud: exactly(cloudImage).describe('absent unless the image comes from `image catalog`'),
   chunks: z.number(),
   missing: z.number().describe('chunks that this peer lacks'),
   counting: z

@@ -108,6 +108,19 @@ export const imageVersion = {
   container: since(RUNTIMES, optional(containerImage)),
   /** Set if the image is a disk of an imported VM of this project. Such an image is not shared with other projects. */
   project: since(SITE_RIGHTS, optional(name)),
+  /** Set if the image comes from the catalog of cloud images: its name there, and what a VM needs to run it. */
+  cloud: since(
+    OWNED_FACTS,
+    optional(
+      record({
+        name: text(64),
+        user: text(64),
+        arch: text(64),
+        firmware: optional(text(64)),
+        cpuModel: optional(text(64)),
+      }),
+    ),
+  ),
 }
 
 const moveShape = record({

@@ -142,6 +142,7 @@ const hasDisks = (live: VmSpec, file: NewSpec): boolean =>
       disk.sizeMiB === sizeMiB &&
       disk.slot === slot &&
       disk.media === media &&
+      disk.ejected === own.ejected &&
       disk.image?.split('/').at(-1) === image?.split('/').at(-1)
     )
   })

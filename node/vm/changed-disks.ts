@@ -133,7 +133,8 @@ function kept(old: SlottedDisk, disk: SpecDisk, facts: DiskFacts): SlottedDisk {
     const isSame = facts.newestKernel
       ? facts.image(disk.image ?? '').image === (old.source ?? facts.recorded[slot])?.image
       : isSameImage
-    return isSame ? old : added(disk, slot, facts)
+    const { ejected: _, ...inserted } = old
+    return isSame ? { ...inserted, ...(disk.ejected && { ejected: true }) } : added(disk, slot, facts)
   }
   if (!isSameImage) refuse(`disk ${slot} keeps its data, so it cannot get another image: ${instead}`)
   const { sizeMiB = old.sizeMiB } = disk

@@ -81,6 +81,7 @@ const DISK: Table<SpecDisk> = {
   image: 'kept',
   sizeMiB: 'kept',
   media: 'kept',
+  ejected: 'kept',
   bus: 'kept',
   slot: 'kept',
   mount: 'kept',

@@ -17,7 +17,7 @@ export type Plugs = {
   /** The spec keys that the hot-plug changes. */
   readonly keys: readonly string[]
   readonly changes: readonly DiskChange[]
-  /** The slots of the disks and CD-ROMs that the guest gets. */
+  /** The slots of the disks and CD-ROMs that the guest gets, and of the CD-ROMs that are ejected. */
   readonly slots: readonly number[]
   /** The positions in `nics` of the NICs that the guest gets. */
   readonly cards: readonly number[]
@@ -96,7 +96,10 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
   // The order of the disks must not change, because it assigns each CD-ROM its drive.
   if (own.some(({ slot }, at) => wanted.filter((disk) => !added.includes(disk))[at]?.slot !== slot))
     return { why: 'the order of its disks is fixed when its machine starts' }
-  const discs = own.filter(({ slot, source }) => !isDeepStrictEqual(source, diskIn(next, slot)?.source))
+  const discs = own.filter(({ ejected, slot, source }) => {
+    const disc = diskIn(next, slot)
+    return ejected !== disc?.ejected || !isDeepStrictEqual(source, disc?.source)
+  })
   const { removedDisks: _, ...rest } = running
   return {
     spec: { ...rest, disks: next.disks, ...(next.removedDisks && { removedDisks: next.removedDisks }) },

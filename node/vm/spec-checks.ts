@@ -10,6 +10,7 @@ import { checkHardware, withImpliedFirmware } from './hardware.ts'
 import { checkRuntime, withChangesDisk } from './container-spec.ts'
 import { checkProgram } from './program-spec.ts'
 import { type NewSpec, storedSpec, unplaced } from './spec.ts'
+import { QEMU } from './runtimes.ts'
 
 const crossChecks = (spec: NewSpec, context: z.RefinementCtx): void =>
   crossCheck(spec, (path, message) => context.addIssue({ code: 'custom', path, message }))
@@ -49,6 +50,9 @@ function crossCheck(spec: NewSpec, refuse: Refuse): void {
   if (CPU_LEVELS.has(spec.cpuModel ?? '') && (spec.machine ?? Infinity) < LEVELS_SINCE_LAYOUT)
     refuse(['cpuModel'], needsLayout(spec.cpuModel ?? ''))
   if (discs.length > DISCS_MAX) refuse(['disks'], `a VM has at most ${DISCS_MAX} of media cdrom`)
+  for (const [index, { ejected, media }] of spec.disks.entries())
+    if (ejected && (media !== 'cdrom' || (spec.runtime ?? QEMU) !== QEMU))
+      refuse(['disks', index, 'ejected'], 'only the cdrom of a QEMU VM can be ejected')
   checkHardware(spec, refuse)
   const forwards = new Set<string>()
   for (const [index, each] of spec.nics.entries()) {

@@ -41,6 +41,10 @@ export const disk = withSizeAlias(
       .enum(['disk', 'cdrom'])
       .optional()
       .describe('cdrom: a disc that the guest can only read, such as an installer; disk when absent'),
+    ejected: z
+      .literal(true)
+      .optional()
+      .describe('the drive of this cdrom is empty, and the guest cannot read the image'),
     bus: z
       .enum(BUSES)
       .optional()

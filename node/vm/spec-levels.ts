@@ -5,6 +5,7 @@ import {
   FAST_DISKS,
   FLEETS,
   NETWORKS,
+  OWNED_FACTS,
   PAIRS,
   PLACEMENT,
   POINTS,
@@ -48,6 +49,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [STACKS, (spec) => isStack(spec) || spec.health?.checks.some(hasPrefix) === true],
   [BARRED_VMS, ({ barred }) => barred !== undefined],
   [FAST_DISKS, ({ machine = 1, pluggedCpus }) => machine >= 5 || pluggedCpus !== undefined],
+  [OWNED_FACTS, ({ disks, removedDisks = [] }) => [...disks, ...removedDisks].some(({ ejected }) => ejected)],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

@@ -109,7 +109,12 @@ export const ON_A_VM: readonly Row[] = [
   [6, (d) => d.vm.spec.barred !== undefined && `vm set ${d.name} --no-barred`],
   [0.5, (d) => `vm set ${d.name} --forward ${8_080 + d.dice.below(4)}:80`],
   [0.5, (d) => `vm set ${d.name} --require host!=${neighbour(d)}`],
-  [1, (d) => !isContainer(d.vm.spec) && `vm set ${d.name} --cdrom ${d.dice.pick(['disc', 'system-1'])}`],
+  [
+    1,
+    (d) =>
+      !isContainer(d.vm.spec) &&
+      `vm set ${d.name} ${d.dice.pick(['--cdrom disc', '--cdrom disc --now', '--cdrom system-1', '--eject'])}`,
+  ],
   [1, (d) => !isContainer(d.vm.spec) && `vm set ${d.name} --add-disk base ${maybe(d, '--now', 0.5)}`],
   [0.7, (d) => `vm set ${d.name} --disk-size 0=${1 + d.dice.below(3)}MiB --now`],
   [

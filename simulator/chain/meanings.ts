@@ -87,6 +87,7 @@ const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>>
   tag: (tag) => ({ sets: { [`tag ${tag}`]: 'yes' }, touches: /^tag / }),
   forward: () => ({ touches: /^nics/ }),
   require: () => ({ touches: /^placement/ }),
+  eject: () => ({ touches: /^disks/ }),
   cdrom: () => ({ touches: /^disks/ }),
   nic: () => ({ touches: /^nics/ }),
   image: () => ({ touches: /^disks/, destroys: /^disk 1$/ }),

@@ -37,6 +37,7 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
     spec: () => ({ os: 'windows', tpm: true, disks: [{ sizeMiB: 2, bus: 'scsi' }] }),
   },
   'a CD': { spec: () => ({ disks: [{ image: 'disc', media: 'cdrom' }] }) },
+  'an ejected CD': { spec: () => ({ disks: [{ image: 'disc', media: 'cdrom', ejected: true }] }) },
   'several disks': { spec: () => ({ disks: [{ image: 'data' }, { sizeMiB: 2 }] }) },
   'a volume': { spec: (n) => ({ disks: [{ image: 'data', volume: `v${n}` }] }) },
   'two CPUs and a watchdog': { spec: () => ({ cpus: 2, watchdog: true }) },

@@ -8,6 +8,7 @@ import { describeError } from '../../../protocols/web/request.ts'
 import { envelopeOf, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import type { Arch, Listed } from './catalog.ts'
+import type { CloudImage } from '../../rpc/views.ts'
 
 /** The largest checksum file. The distributions' files have a few kilobytes. */
 const LIST_BYTES_MAX = 1024 ** 2
@@ -22,21 +23,31 @@ const DIGITS = /(?<![0-9a-z])([0-9a-f]{128}|[0-9a-f]{64})(?![0-9a-z])/i
 export async function download(
   session: Session,
   listed: Listed,
-  begin: (source: { path: string; checksum: string }) => Promise<number>,
+  begin: (source: { path: string; checksum: string; cloud: CloudImage }) => Promise<number>,
 ): Promise<number> {
   const path = listed.url
+  const cloud = cloudOf(listed)
   const checksum = await checksumOf(listed)
   session.note(`downloading ${listed.name} from ${path}`)
   try {
-    return await begin({ path, checksum })
+    return await begin({ path, checksum, cloud })
   } catch (error) {
     if (envelopeOf(error, '').code !== 'IMAGE_INVALID') throw error
     const newer = await checksumOf(listed)
     if (newer === checksum) throw error
     session.note(`${listed.name} was replaced during the download: downloading the new one`)
-    return begin({ path, checksum: newer })
+    return begin({ path, checksum: newer, cloud })
   }
 }
+
+/** Returns what a site remembers about an image of the catalog. */
+export const cloudOf = ({ arch, cpuModel, firmware, name, user }: Listed): CloudImage => ({
+  name,
+  user,
+  arch,
+  ...(firmware && { firmware }),
+  ...(cpuModel && { cpuModel }),
+})
 
 /** Returns the architecture from --arch, or else the architecture of the peer's host. */
 export async function archOf(session: Session): Promise<Arch> {

@@ -74,13 +74,14 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
     summary: 'Log in to a VM with ssh, wherever it runs',
     about:
       "Runs this machine's ssh over the connections of the mesh, and exits with its status. The guest needs an SSH server and a card " +
-      'of any kind. Its host key stays known when it moves. Options of ssh follow `--`.',
+      'of any kind. Its host key stays known when it moves. It waits for a guest that was just started. A VM from the catalog ' +
+      'that was created without --user-data needs neither a user name nor a key of yours. Options of ssh follow `--`.',
     arguments: [
       { ...VM, summary: 'the VM, or USER@VM' },
       { name: 'command', summary: 'options of ssh, and a command', rest: true, optional: true },
     ],
     examples: [
-      ['vm ssh web', 'a shell, under your own user name'],
+      ['vm ssh web', 'a shell, as the user of its catalog image, or else under your own user name'],
       ['vm ssh debian@web -- -i key uptime', 'a command, as another user and with that key'],
     ],
     timeout: '30s',

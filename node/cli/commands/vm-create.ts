@@ -11,7 +11,7 @@ import { withImages } from '../missing-images.ts'
 import { enqueueCreation, QUEUE_FLAGS } from '../queue.ts'
 import type { Session } from '../session.ts'
 import { untilRunning } from '../waits/start.ts'
-import { readBytes, readText } from '../input/text-input.ts'
+import { readBytes } from '../input/text-input.ts'
 import {
   checkSizes,
   cpusOf,
@@ -36,9 +36,10 @@ import { BUS_FLAG, withBuses } from './vm-disk-flags.ts'
 import type { Nic } from './nic-flag.ts'
 import { VOLUME_FLAG, volumeOf } from './volume-flag.ts'
 import { SETTING_FLAG, settingsOf } from './setting-flag.ts'
-import { isOfProgram } from '../../vm/runtimes.ts'
+import { isOfProgram, QEMU } from '../../vm/runtimes.ts'
 import { ANSWER_MS } from '../waits/wait.ts'
-import { CATALOG_NAME } from './arguments.ts'
+import { typedKeys, withKeys } from './ssh-key-flag.ts'
+import { withIsoImages } from '../iso-files.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -79,7 +80,7 @@ export const vmCreate: Command = {
     { flags: '--disk <size>', summary: 'blank disk, after those with an image: 20GiB', repeat: true },
     {
       flags: '--cdrom <image>',
-      summary: 'disc that the guest can read, such as an installer',
+      summary: 'ISO for a CD-ROM drive, such as an installer: a file, a URL or an image',
       repeat: true,
       complete: 'image',
     },
@@ -89,7 +90,7 @@ export const vmCreate: Command = {
     SETTING_FLAG,
     MACHINE_FLAGS.memory,
     MACHINE_FLAGS.cpus,
-    MACHINE_FLAGS.nic,
+    { ...MACHINE_FLAGS.nic, summary: `${MACHINE_FLAGS.nic.summary}; \`none\` gives it no NIC` },
     MACHINE_FLAGS.forward,
     ...HEALTH_FLAGS,
     ...RULE_FLAGS,
@@ -138,26 +139,52 @@ export const vmCreate: Command = {
     { flags: '--detach', summary: 'return without waiting until it runs' },
   ],
   examples: [
-    ['vm create web --image debian:13', 'from the catalog, with a network and a password for its console'],
+    ['vm create web --image debian:13', 'from the catalog, with a network and a login for `vm ssh web`'],
+    ['vm create web --image debian:13 --nic bridge=br0', 'on the LAN; `vm show web` has its address'],
     ['vm create web --image debian:13 --memory 2GiB --cpus 2', 'from flags'],
     ['vm create web --image debian:13 --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
     ['vm create web --image debian:13 --host crane', 'on this host'],
     ['vm create web --image debian:13 --site auto', 'at the site that suits it best, saying why'],
-    ['vm create shop --disk 20GiB --cdrom debian-installer', 'to install a system from a disc'],
+    [
+      'vm create shop --disk 20GiB --memory 2GiB --nic user --cdrom ./debian.iso',
+      'to install a system from an ISO file, on `vm screen shop`',
+    ],
     ['vm create -f web.yaml', 'from a file'],
     ['vm create web2 -f web.yaml', 'another one like web, from the output of vm show web -o yaml'],
     ['vm create -f web.yaml --dry-run', 'show on which host it would be placed'],
   ],
   timeout: '10m',
   async run(session) {
-    const spec = await specOf(session)
-    if (!session.list('image').some((image) => CATALOG_NAME.test(image))) return create(session, spec)
+    const spec = await withIsoImages(session, await specOf(session))
+    if (typeof spec === 'number') return spec
     const { createFromCatalog } = await import('../catalog/creation.ts')
-    return createFromCatalog(session, spec, (whole) => create(session, whole))
+    const exit = await createFromCatalog(session, spec, (whole) => create(session, whole))
+    return exit ?? create(session, spec, missingAccess(session, spec))
   },
 }
 
-export async function create(session: Session, spec: object): Promise<number> {
+/** Returns the warnings for a VM that has no NIC, or that boots an image for which it gets no login. */
+function missingAccess(
+  session: Session,
+  { cloudInit, disks = [], name, nics = [], runtime = QEMU }: Partial<NewSpec>,
+): string[] {
+  if (runtime !== QEMU) return []
+  const warnings = []
+  if (nics.length + session.list('nic').length === 0)
+    warnings.push(`${name} has no NIC, and so no network; to add one: godwit vm set ${name} --nic user --now`)
+  if (cloudInit === undefined && disks[0]?.image !== undefined && disks[0].media !== 'cdrom')
+    warnings.push(
+      `${name} gets no password or SSH key; if its image has no login of its own, create it with --ssh-key or --user-data`,
+    )
+  return warnings
+}
+
+/** @param cautions The warnings to print once the VM is accepted, unless --quiet is given. */
+export async function create(
+  session: Session,
+  spec: object,
+  cautions: readonly string[] = [],
+): Promise<number> {
   const startIt = session.values['start'] !== false
   const dryRun = session.has('dryRun')
   let begun = 0
@@ -182,6 +209,7 @@ export async function create(session: Session, spec: object): Promise<number> {
   const id = inSite(answered.value.id)
   tellChoice(session, choice)
   session.warn(answered.value.warnings)
+  if (!session.has('quiet')) session.warn(cautions)
   for (const line of downloadsOf(answered.value)) session.note(line)
   if (answered.value.wakes) session.note(`${inSite(host)} would be woken`)
   if (dryRun) session.note(`${name} would be placed on ${inSite(host)}`)
@@ -196,13 +224,17 @@ async function specOf(session: Session): Promise<object> {
   const template = session.text('template')
   if (template === undefined) {
     if (session.list('param').length > 0) usage('--param needs --template')
-    return withKeys(session, await (session.text('file') === undefined ? fromFlags : fromFile)(session))
+    return withKeys(
+      session,
+      await (session.text('file') === undefined ? fromFlags : fromFile)(session),
+      await typedKeys(session),
+    )
   }
   if (['file', 'userData', 'rawUserData'].some((flag) => session.text(flag) !== undefined))
     usage('--template takes the whole spec: it goes with neither --file nor --user-data')
   refuseSpecFlags(session, '--template', template)
-  return (await import('../files/template-vm.ts')).fromTemplate(session, template, (spec) =>
-    withKeys(session, spec),
+  return (await import('../files/template-vm.ts')).fromTemplate(session, template, async (spec) =>
+    withKeys(session, spec, await typedKeys(session)),
   )
 }
 
@@ -232,25 +264,6 @@ async function agreesToDownloads(session: Session, order: object): Promise<boole
     .get('vm.create', { ...order, dryRun: true }, ANSWER_MS)
     .then(downloadsOf, () => [])
   return lines.length === 0 || agreed(session, `${lines.join('; ')}. Create the VM?`)
-}
-
-async function withKeys(session: Session, spec: Partial<Pick<NewSpec, 'cloudInit'>>): Promise<object> {
-  const files = session.list('sshKey')
-  if (files.length === 0) return spec
-  const { keysIn, withSshKeys } = await import('../../vm/ssh-keys.ts')
-  const keys = files.flatMap((file) => {
-    // The flag's value may be the key itself instead of a file name, as other programs accept it.
-    const isKey = /\sAAAA|PRIVATE KEY/.test(file)
-    const read = keysIn(isKey ? file : readText(session.io, file))
-    return 'why' in read ? usage(`${isKey ? '--ssh-key' : file}: ${read.why}`) : read
-  })
-  const merged = withSshKeys(spec.cloudInit?.userData, keys)
-  if ('why' in merged) return usage(`--ssh-key: ${merged.why}`)
-  if (merged.hasNoDefaultUser === true)
-    session.note(
-      "warning: the keys are for the image's default user, and `users` in the user data lacks `default`",
-    )
-  return { ...spec, cloudInit: { ...spec.cloudInit, userData: merged.text } }
 }
 
 /** Flags that a spec file replaces. */
@@ -363,7 +376,8 @@ async function fromFlags(session: Session): Promise<object> {
   if (sizes.length > images.length)
     usage('there are more --disk-size than --image: each size is for one image')
   const userData = await userDataOf(session)
-  const nics = withForwards(nicsOf(session) ?? [], session.list('forward'))
+  const written = session.list('nic').join() === 'none' ? [] : nicsOf(session)
+  const nics = withForwards(written ?? [], session.list('forward'))
   return {
     ...(await commonKeys(session, nics)),
     name,

@@ -47,15 +47,16 @@ export const DISK_FLAGS: readonly OptionRow[] = [
   {
     flags: '--cdrom <image>',
     summary:
-      'disc in its first drive, which is added if it has none; `none` removes all drives. Of a container: its kernel',
+      'ISO file, URL or image for its first CD-ROM drive, which is added if it has none; `none` removes all drives. Of a container: its kernel',
     complete: 'image',
   },
+  { flags: '--eject', summary: 'empty its CD-ROM drives at once; the drives stay' },
 ]
 
 type Disk = Partial<VmSpec['disks'][number]> & { readonly size?: string }
 
 export const changesDisks = (session: Session): boolean =>
-  ['bus', 'image', 'diskSize', 'addDisk', 'removeDisk', 'cdrom', 'volume', 'removeVolume'].some(
+  ['bus', 'image', 'diskSize', 'addDisk', 'removeDisk', 'cdrom', 'eject', 'volume', 'removeVolume'].some(
     (flag) => session.values[flag] !== undefined,
   )
 
@@ -63,7 +64,10 @@ export const changesDisks = (session: Session): boolean =>
 export const withSlots = ({ disks }: VmSpec): VmSpec['disks'] =>
   disks.map((disk, index) => ({ slot: index, ...disk }))
 
-export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'vm.show'>): Promise<Disk[]> {
+export async function disksOf(
+  session: Session,
+  { diskSizesMiB, spec, vm }: Answer<'vm.show'>,
+): Promise<Disk[]> {
   const own = withSlots(spec)
   const slotOf = (flag: string, text: string): number =>
     (own.find(({ slot }) => String(slot) === text) ?? own.find(({ volume }) => volume === text))?.slot ??
@@ -84,7 +88,13 @@ export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'
     const at = own.findIndex((each) => each.slot === slot)
     sizes.set(slot, size.startsWith('+') ? await grown(own[at]?.sizeMiB ?? diskSizesMiB?.[at], size) : size)
   }
-  const disc = session.text('cdrom')
+  const typed = session.text('cdrom')
+  if (session.has('eject') && typed !== undefined) usage('--eject and --cdrom exclude each other')
+  if (session.has('eject') && !own.some(({ media }) => media === 'cdrom'))
+    usage(`--eject: the spec of ${spec.name} has no CD-ROM drive`)
+  // A drive cannot be removed from a running guest, so `--cdrom none --now` empties it.
+  const ejects = session.has('eject') || (typed === 'none' && session.has('now') && vm.state === 'running')
+  const disc = ejects ? undefined : typed
   const kept = own.filter(
     ({ media, slot = 0 }) => !removed.includes(slot) && (media !== 'cdrom' || disc !== 'none'),
   )
@@ -101,7 +111,8 @@ export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'
     if (image !== undefined && disk.slot === imageSlot) return { ...disk, image }
     const size = sizes.get(disk.slot)
     if (size !== undefined) return { ...disk, sizeMiB: undefined, size }
-    return disk === drive && disc !== undefined ? { ...disk, image: disc } : disk
+    if (ejects && disk.media === 'cdrom') return { ...disk, ejected: true }
+    return disk === drive && disc !== undefined ? { ...disk, image: disc, ejected: undefined } : disk
   })
   const added = session
     .list('addDisk')

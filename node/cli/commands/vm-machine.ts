@@ -29,6 +29,7 @@ import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 import { enqueueChanges, lastSeen, QUEUE_FLAGS, queueFor } from '../queue.ts'
 import { CONTAINER_FLAGS, containerOf, SIDECAR_FLAG } from './container-flags.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { withIsoImages } from '../iso-files.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** The flag value that removes all NICs or forwards of a VM, as in `--nic none`. */
@@ -79,6 +80,9 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
     examples: [
       ['vm set web --memory 4GiB --cpus 2', 'for its next start'],
       ['vm set web --disk-size 40GiB --add-disk 100GiB', 'a larger first disk, and one more'],
+      ['vm set web --add-disk 20GiB --now', 'a second disk, while it runs'],
+      ['vm set shop --cdrom ./drivers.iso --now', 'another ISO, while it runs'],
+      ['vm set shop --eject', 'take the ISO out, while it runs'],
       ['vm set web --machine latest', 'to have a screen, a guest agent and disc drives'],
       ['vm set web --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
     ],
@@ -105,6 +109,7 @@ type Read = () => Promise<Answer<'vm.show'>>
 async function set(session: Session): Promise<number> {
   const name = session.word('vm')
   if (session.names.length > 1 && session.text('name') !== undefined) usage('--name is for one VM')
+  if (session.has('eject') && session.has('queue')) usage('--eject cannot be queued')
   const waiting = await queueFor(session, name)
   // A command that is queued for a site is based on a cached copy of the spec. Reading that copy again would not
   // resolve a conflict, so there is no retry.
@@ -149,9 +154,11 @@ async function setOnce(
   if (changesDisks(session)) changes['disks'] = await disksOf(session, await read())
   if (Object.keys(changes).length === 0 && !session.has('now'))
     usage('nothing to change', 'godwit vm set --help')
+  const complete = await withIsoImages(session, changes)
+  if (typeof complete === 'number') return complete
   const params = {
     name,
-    changes,
+    changes: { ...complete },
     ...(basis && (await bind(basis.spec))),
     ...(session.text('image') !== undefined && { newestImage: true, ...(sidecar && { sidecar }) }),
     ...(session.text('cdrom') !== undefined && basis?.spec.isolation === 'vm' && { newestKernel: true }),
@@ -168,6 +175,7 @@ export async function sendChanges(
   params: { readonly name: string; readonly changes: object; readonly ifDigest?: string },
 ): Promise<number> {
   const dryRun = session.has('dryRun')
+  const isAtOnce = session.has('now') || session.has('eject')
   const changed = await withImages(session, params.changes, (changes, awaited) =>
     session
       .ask('vm.set', {
@@ -175,12 +183,12 @@ export async function sendChanges(
         changes,
         dryRun,
         awaited,
-        ...(session.has('now') && { ifPluggable: true }),
+        ...(isAtOnce && { ifPluggable: true }),
       })
       .catch((error: unknown) => unlessPullable(session, params.name, error)),
   )
   if (typeof changed === 'number') return changed
-  const answered = session.has('now') && !dryRun ? await plugged(session, changed, params.changes) : changed
+  const answered = isAtOnce && !dryRun ? await plugged(session, changed, params.changes) : changed
   const name = params.name === answered.value.id ? answered.value.name : params.name
   const { atNextStart, atOnce, state } = answered.value
   const isOn = state !== 'stopped' && state !== 'failed'

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer, isIP, type Socket } from 'node:net'
 import type { Readable, Writable } from 'node:stream'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import { GUEST_FORWARDS_MAX } from '../../../protocols/limits.ts'
+import { GUEST_BOOT_MS, GUEST_FORWARDS_MAX } from '../../../protocols/limits.ts'
 import { type Splice, splice } from '../../drivers/guest-access/splice.ts'
 import { envelopeOf, INTERRUPTED, printError, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -11,6 +11,8 @@ import { askForTicket, lostPeer, PASSING, type Ticket, untilInterrupted, visit }
 
 /** The delay between connection attempts while the VM moves or a peer restarts. */
 const AGAIN_MS = 250
+/** The delay between connection attempts while the guest boots. */
+const BOOTING_MS = 3_000
 
 type Ends = { readonly input: Readable; readonly output: Writable }
 /** The guest port to connect to. `name` holds the VM's id, because another VM may take over the name. */
@@ -70,17 +72,22 @@ async function serve(session: Session, target: Target, client: Socket): Promise<
 /** Forwards one connection until it ends. Each connection looks up the VM's host again. */
 async function carry(session: Session, target: Target, ends: Ends, first?: Ticket): Promise<void> {
   const untilMs = session.io.nowMs() + session.timeoutMs
-  const state = { isConnected: false }
+  const bootUntilMs = session.io.nowMs() + session.timeoutOr(GUEST_BOOT_MS)
+  const isSshProxy = session.has('stdio') && target.port === 22
+  const state = { isConnected: false, isWaiting: false }
   for (let ticket = first; !ends.output.destroyed; ticket = undefined) {
     try {
-      return await attempt(
-        session,
-        ticket ?? (await askForTicket(session, 'vm.forward', target)),
-        ends,
-        state,
-      )
+      ticket ??= await askForTicket(session, 'vm.forward', target)
+      return await attempt(session, ticket, ends, state)
     } catch (error) {
       const failure = failureOf(error)
+      const isClosed = !state.isConnected && failure.code === 'GUEST_UNREACHABLE' && failure.why !== 'no-card'
+      if (isSshProxy && isClosed && ticket?.mayBeBooting && session.io.nowMs() < bootUntilMs) {
+        if (!state.isWaiting) session.note(`${ticket.vm} was just started: waiting for its SSH server`)
+        state.isWaiting = true
+        await session.io.sleep(BOOTING_MS)
+        continue
+      }
       const hasLeft =
         failure.code === 'NOT_FOUND' || (failure.code === 'GUEST_UNREACHABLE' && failure.why === 'ended')
       if (state.isConnected || !(hasLeft || PASSING.has(failure.code)) || session.io.nowMs() >= untilMs)

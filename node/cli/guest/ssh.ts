@@ -1,17 +1,20 @@
 /** `godwit vm ssh`: the system's ssh, with `vm forward --stdio` as its proxy. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { constants } from 'node:os'
+import { existsSync } from 'node:fs'
+import { constants, homedir } from 'node:os'
+import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { SIGNALLED, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { askForTicket } from './visit.ts'
+import { ownKeyFile } from './own-key.ts'
 
 export async function runSsh(session: Session): Promise<number> {
   const [, user, name] = /^(?:(.+)@)?([^@]+)$/.exec(session.word('vm')) ?? usage('write VM or USER@VM')
   // Access is checked before ssh starts, so that a refusal keeps its own exit status. From the proxy it would become
   // ssh's 255.
-  const { id, vm } = await askForTicket(session, 'vm.forward', { name, port: 22 })
+  const { id, user: defaultUser, vm } = await askForTicket(session, 'vm.forward', { name, port: 22 })
   if (![id, vm].every((each) => /^\w[\w.-]*$/.test(each))) usage(`${vm} is no name that ssh takes`)
   const given = { ...session.flags, timeout: session.text('timeout') } as Record<string, unknown>
   const flags = ['config', 'data-dir', 'socket', 'timeout'].flatMap((flag) =>
@@ -27,7 +30,7 @@ export async function runSsh(session: Session): Promise<number> {
     `-oHostName=${alias}`,
     ...(user === undefined ? [] : ['-l', user]),
     `${vm}.godwit`,
-    ...session.names,
+    ...(defaultUser === undefined ? session.names : withLogin(session, defaultUser)),
   ]
   session.close()
   const ssh = spawn('ssh', args, { stdio: 'inherit', env: session.io.env })
@@ -37,6 +40,26 @@ export async function runSsh(session: Session): Promise<number> {
     throw new GodwitError({ code: 'IO', path: 'ssh', why })
   })) as [number | null, NodeJS.Signals]
   return code ?? SIGNALLED + constants.signals[signal]
+}
+
+/** Matches an option of ssh whose value is the next word. */
+const TAKES_VALUE = /^-[46AaCfGgKkMNnqsTtVvXxYy]*[BbcDEeFIiJLlmOoPpQRSWw]$/
+/** The keys that ssh offers by default, and no longer offers once it is given another key. */
+const USUAL_KEYS = ['id_rsa', 'id_ecdsa', 'id_ecdsa_sk', 'id_ed25519', 'id_ed25519_sk']
+
+/**
+ * Returns the typed words with the options for the login that `vm create` has set up. These options follow the typed
+ * options, because ssh uses the first value that it is given.
+ */
+function withLogin(session: Session, user: string): string[] {
+  const words = session.names
+  const command = words.findIndex(
+    (word, at) => !/^-[^-]/.test(word) && !TAKES_VALUE.test(words[at - 1] ?? ''),
+  )
+  const keys = [ownKeyFile(session), ...USUAL_KEYS.map((name) => join(homedir(), '.ssh', name))]
+  const identities = keys.filter((file) => existsSync(file)).flatMap((file) => ['-i', file])
+  const options = ['-l', user, '-oStrictHostKeyChecking=accept-new', ...identities]
+  return words.toSpliced(command < 0 ? words.length : command, 0, ...options)
 }
 
 /**

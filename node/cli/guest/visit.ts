@@ -64,7 +64,7 @@ export function lastingName(session: Session): Promise<string> {
 
 export async function visit(
   session: Session,
-  { peer, ticket }: Ticket,
+  { mayBeBooting, peer, ticket }: Ticket,
   events: Events,
 ): Promise<GuestStream> {
   const { openGuestStream } = await import('../../endpoints/control/stream-client.ts')
@@ -78,7 +78,10 @@ export async function visit(
       ended: () => events.ended?.(),
       control(message) {
         if (message.kind !== 'bye') return events.control?.(message)
-        failure = new GodwitError(decodeFailure(message.failure))
+        const told = decodeFailure(message.failure)
+        // These two reasons advise installing the agent, which a booting guest may just not have started yet.
+        const lacksAgent = told.code === 'GUEST_UNREACHABLE' && ['silent', 'no-address'].includes(told.why)
+        failure = new GodwitError(lacksAgent && mayBeBooting ? { ...told, why: 'booting' } : told)
         events.failed?.(failure)
       },
       closed: () => events.closed(failure),

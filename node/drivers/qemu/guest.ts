@@ -384,6 +384,7 @@ export class Guest {
       ...this.#state,
       ...this.#found,
       pid: this.processes.guest.pid,
+      startedAt: this.record.startedAt,
       ...(spec !== undefined && { spec }),
       ...(whyRoot !== undefined && { whyRoot }),
     }

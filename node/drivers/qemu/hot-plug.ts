@@ -43,7 +43,8 @@ export async function plug(guest: Guest, disks: QemuDisks, plugs: Plugs): Promis
     const has = (id: string): boolean => present.some((each) => each.name === id)
     for (const slot of plugs.slots) {
       const drive = driveOf(plugs, slot)
-      if (drive !== undefined) await insertDisc(qmp, drive, slot)
+      if (drive !== undefined && diskIn(plugs.spec, slot)?.ejected) await ejectDisc(qmp, drive)
+      else if (drive !== undefined) await insertDisc(qmp, drive, slot)
       else if (has(`virtio-disk${slot}`)) continue
       else if (diskIn(plugs.spec, slot)?.bus === 'scsi') await addScsiDisk(qmp, slot, has(`scsi${slot}`))
       else await addDisk(qmp, slot)
@@ -84,10 +85,7 @@ function openDisks({ record }: Guest, { lend, qmp }: RunningGuest, plugs: Plugs)
       if (nodes.includes(`disk${slot}-served`))
         throw new GodwitError({ code: 'BUSY', vm: name, by: `the first copy of disk ${slot}` })
       const id = driveOf(plugs, slot)
-      if (id !== undefined) {
-        await qmp.execute('blockdev-open-tray', { id, force: true })
-        await qmp.execute('blockdev-remove-medium', { id })
-      }
+      if (id !== undefined) await ejectDisc(qmp, id)
       for (const node of [`disk${slot}`, `disk${slot}-base`])
         if (nodes.includes(node)) await qmp.execute('blockdev-del', { 'node-name': node })
       const seen = confinement === undefined ? base : join(confinement.lent, basename(base))
@@ -102,6 +100,12 @@ function openDisks({ record }: Guest, { lend, qmp }: RunningGuest, plugs: Plugs)
       )
     },
   }
+}
+
+/** Empties a CD-ROM drive, even if the guest has locked its tray. */
+async function ejectDisc(qmp: Qmp, id: string): Promise<void> {
+  await qmp.execute('blockdev-open-tray', { id, force: true })
+  await qmp.execute('blockdev-remove-medium', { id })
 }
 
 async function insertDisc(qmp: Qmp, id: string, slot: number): Promise<void> {

@@ -90,7 +90,7 @@ function* viewImages(context: Context, images: readonly SiteImage[], held: Held)
   const references = retention.references()
   const users = usersOf(agreement.site.state)
   const byImage = Map.groupBy(yield* publications.list(), ({ image }) => image)
-  const views = images.map(({ container, image, name, bytes, dataBytes, project }): ImageView => {
+  const views = images.map(({ cloud, container, image, name, bytes, dataBytes, project }): ImageView => {
     // Without a readable manifest the number of chunks is not known.
     const { chunks, missing, bytes: heldBytes } = held.get(image) ?? { chunks: 0, missing: 0, bytes: 0 }
     return {
@@ -100,6 +100,7 @@ function* viewImages(context: Context, images: readonly SiteImage[], held: Held)
       bytes,
       dataBytes,
       ...(container && { container }),
+      ...(cloud && { cloud }),
       ...(project && { project }),
       usedBy: [...(users.get(image) ?? [])],
       pinned: retention.pins.has(image),

@@ -17,7 +17,7 @@ import type { Params } from '../../rpc/operations.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { transferOutside } from '../../toolkit/outside-transfers.ts'
-import { checkName, ownedBy } from './names.ts'
+import { checkName, listedAs, ownedBy } from './names.ts'
 import { isFull } from './store/quota.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -66,6 +66,7 @@ function* importImage(context: Context, job: Job, order: Order): Routine<JobResu
     dataBytes,
     ...(container && { container }),
     ...ownedBy(context, order.project),
+    ...listedAs(context, order.cloud),
   }
   yield* proposeSite(context, { kind: 'image-name', ...entry, ...(replace && { replaces: true }) })
   directory.provide(image)

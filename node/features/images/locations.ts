@@ -30,10 +30,17 @@ type Survey = Surveyed & { readonly content: number; readonly own: Omit<Holding,
 
 export const IMAGE_LOCATIONS = {
   *'image.search'(context, { params: { name } }) {
-    const { bytes, container, dataBytes, image, project, site } = yield* searchImage(context, name)
+    const { bytes, cloud, container, dataBytes, image, project, site } = yield* searchImage(context, name)
     // An id that is in no catalog is refused, because its size is unknown.
     if (site === '') refuse({ code: 'NOT_FOUND', what: 'image', name })
-    return { image, bytes, dataBytes, ...(container && { container }), ...(project && { project }) }
+    return {
+      image,
+      bytes,
+      dataBytes,
+      ...(container && { container }),
+      ...(cloud && { cloud }),
+      ...(project && { project }),
+    }
   },
 
   *'image.locations'(context, { params }) {

@@ -1,6 +1,6 @@
 /** Handles `image rename` and `image rm`, and validates the names of images. */
 import type { Failure } from '../../../protocols/errors.ts'
-import { levelOf, SITE_RIGHTS } from '../../../protocols/features.ts'
+import { levelOf, OWNED_FACTS, SITE_RIGHTS } from '../../../protocols/features.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { siteCommand } from '../../state/site-machine.ts'
@@ -9,6 +9,7 @@ import { findImage, usersOf } from './catalog.ts'
 import { describeOwner } from './store/references.ts'
 import { isOlder, nameOf, versionsOf } from './store/versions.ts'
 import type { Context, Handlers } from './context.ts'
+import type { CloudImage } from '../../rpc/views.ts'
 
 /**
  * Fails if an image cannot get this name, before an hour is spent on storing the image. If the site's feature level is
@@ -89,3 +90,7 @@ export const IMAGE_NAMES = {
  */
 export const ownedBy = ({ agreement }: Context, project: string | undefined): { project?: string } =>
   project === undefined || agreement.site.level < SITE_RIGHTS ? {} : { project }
+
+/** Returns the `cloud` field of that log entry. It is left out while the site has a peer of an older release. */
+export const listedAs = ({ agreement }: Context, cloud: CloudImage | undefined): { cloud?: CloudImage } =>
+  cloud === undefined || agreement.site.level < OWNED_FACTS ? {} : { cloud }

@@ -22,7 +22,7 @@ import { endInterrupted, type Job, type JobResult, resumeJob, startJob } from '.
 import { proposeSite } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer } from '../../toolkit/lookup.ts'
 import { readsAll } from '../../toolkit/relations.ts'
-import { checkName, ownedBy } from './names.ts'
+import { checkName, listedAs, ownedBy } from './names.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import { isFull } from './store/quota.ts'
 import { isOlder } from './store/versions.ts'
@@ -32,7 +32,7 @@ export const IMAGE_PULL = {
   *'image.pull'(context, { params }) {
     const sources = sourcesOf(context, params.from)
     const found = yield* searchImage(context, params.name)
-    const { container, image, project, site } = found
+    const { cloud, container, image, project, site } = found
     const newName = yield* nameOfPulled(context, found, params.as)
     const order = {
       image,
@@ -41,6 +41,7 @@ export const IMAGE_PULL = {
       sources,
       bytesPerSecond: params.bwlimit,
       ...(container && { container }),
+      ...(cloud && { cloud }),
       ...(project && { project }),
     }
     return yield* startJob(context, termsOf(order), (job) => pull(context, job, order))
@@ -89,7 +90,7 @@ export function asCandidates(context: Context, ids: Iterable<PeerId>): Candidate
 }
 
 /** The parameters of a pull, which are stored in its job's record. */
-type PullOrder = Pick<FoundImage, 'container' | 'image' | 'project' | 'site'> & {
+type PullOrder = Pick<FoundImage, 'cloud' | 'container' | 'image' | 'project' | 'site'> & {
   readonly newName: string
   readonly sources: readonly PeerId[]
   readonly bytesPerSecond: number | undefined
@@ -133,6 +134,7 @@ function* downloadAndName(context: Context, job: Job, order: PullOrder): Routine
     bytes: manifest.bytes,
     dataBytes: dataBytesOf(manifest),
     ...ownedBy(context, order.project),
+    ...listedAs(context, order.cloud),
   }
   const named = yield* attempt(
     proposeSite(context, { kind: 'image-name', ...entry, ...(container && { container }) }),

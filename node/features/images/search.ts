@@ -20,6 +20,7 @@ import { lacksRole, seesSite } from '../../toolkit/own-rights.ts'
 import { isLimited } from '../../state/site-rights.ts'
 import { imageOf, imagesNamed } from './catalog.ts'
 import type { Context } from './context.ts'
+import type { CloudImage } from '../../rpc/views.ts'
 
 export type FoundImage = {
   readonly image: ImageId
@@ -30,6 +31,7 @@ export type FoundImage = {
   readonly bytes: number
   readonly dataBytes: number
   readonly container?: ContainerImage
+  readonly cloud?: CloudImage
   readonly project?: string | undefined
 }
 
@@ -85,6 +87,15 @@ export function* searchImage(context: Context, typed: string): Routine<FoundImag
   refuse({ code: 'NOT_FOUND', what: 'image', name: typed })
 }
 
+/**
+ * Returns an image as a request to create a VM describes it. The field `cloud` is left out, because the receiver drops
+ * fields that the request does not have, and a signature would then no longer match.
+ */
+export const forCreation = ({ cloud: _, ...found }: FoundImage, name: string): FoundImage => ({
+  ...found,
+  name,
+})
+
 /** Searches the catalog of another site, and returns the first answer from one of its peers. */
 function* searchSite(context: Context, site: string, name: string): Routine<Entries> {
   const { liveness } = context.observation
@@ -112,5 +123,9 @@ const foundAt =
   (site: string) =>
   (entry: Omit<FoundImage, 'site'>): FoundImage => ({ ...entry, site })
 
-const choose = (typed: string, found: readonly FoundImage[]): FoundImage =>
-  must(theOne('image', typed, [found], fullNameOf, imageOf))
+const choose = (typed: string, found: readonly FoundImage[]): FoundImage => {
+  const chosen = must(theOne('image', typed, [found], fullNameOf, imageOf))
+  // The same image may have several names, of which only one was imported from the catalog of cloud images.
+  const cloud = chosen.cloud ?? found.find((each) => each.cloud)?.cloud
+  return { ...chosen, ...(cloud && { cloud }) }
+}

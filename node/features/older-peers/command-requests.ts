@@ -25,7 +25,7 @@ type Client<Answer> = {
  */
 export async function askOlder<Answer>(
   client: Client<Answer>,
-  { method, params, timeoutMs }: Request,
+  { method, params: asked, timeoutMs }: Request,
   refused: Failure,
 ): Promise<Outcome<Answer> | undefined> {
   const isOlder = `on ${client.hello.peer}, which runs an older godwit until it restarts,`
@@ -39,12 +39,12 @@ export async function askOlder<Answer>(
     return failed({ code: 'UNSUPPORTED', what: `a card of this kind ${isOlder}` })
   const options = unknownOptions(refused)
   if (options === undefined) return undefined
+  // An older peer imports an image of the catalog without remembering its defaults.
+  const { cloud: _, ...params } = asked as { cloud?: unknown }
   const { isMethod, OPERATIONS } = await operations()
   const { omitDefaults } = await import('../../vm/defaults.ts')
   const lean = isMethod(method) ? omitDefaults(OPERATIONS[method].params, params) : params
-  const outcome = isDeepStrictEqual(lean, params)
-    ? failed(refused)
-    : await client.ask(method, lean, timeoutMs)
+  const outcome = isDeepStrictEqual(lean, asked) ? failed(refused) : await client.ask(method, lean, timeoutMs)
   const typed = outcome.ok ? undefined : unknownOptions(outcome.failure)
   if (typed === undefined) return outcome
   return failed({ code: 'UNSUPPORTED', what: `${method} with ${typed} ${isOlder}` })

@@ -13,7 +13,7 @@ import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { findVm, splitName } from '../../toolkit/lookup.ts'
 import { resolveVm } from '../../toolkit/resolver.ts'
-import { searchImage } from '../images/search.ts'
+import { forCreation, searchImage } from '../images/search.ts'
 import { showLastSeen } from '../vms/list.ts'
 import { diskSizesOf, shownSpec } from '../vms/show.ts'
 import { jobOf } from './jobs.ts'
@@ -97,7 +97,7 @@ function* describe(
     if (isTaken) refuse({ code: 'NAME_TAKEN', what: 'vm', name: `${site.name}/${vm}` })
     const images = yield* parallel(imageNames, function* (name) {
       const found = yield* attempt(searchImage(context, name))
-      return found.ok && found.value.site !== '' ? [{ ...found.value, name }] : []
+      return found.ok && found.value.site !== '' ? [forCreation(found.value, name)] : []
     })
     return { ...known, seen: id, images: images.flat() }
   }

@@ -3,7 +3,7 @@
  * guest are in node/drivers/guest-access/.
  */
 import { refuse } from '../../../protocols/outcome.ts'
-import { suspend, waitFor } from '../../base/routine.ts'
+import { attempt, suspend, waitFor } from '../../base/routine.ts'
 import { type Guest, guestAddresses, type GuestAddresses } from '../../drivers/guest-access/addresses.ts'
 import { unreachable } from '../../drivers/guest-access/forward.ts'
 import type { Visit } from '../../drivers/guest-access/guest-access.ts'
@@ -21,6 +21,9 @@ import { shellOf } from '../../vm/check-text.ts'
 import { membersOf } from '../../vm/container-members.ts'
 import { sharesKernel } from '../../vm/runtimes.ts'
 import type { VmSpec } from '../../vm/spec.ts'
+import { GUEST_BOOT_MS } from '../../../protocols/limits.ts'
+import { defaultUserIn } from '../../vm/cloud-defaults.ts'
+import { storedUserData } from './user-data.ts'
 
 const ANSWER_MS = 10_000
 
@@ -77,7 +80,13 @@ export const GUEST_ACCESS = {
     const vm = yield* atHost(context, call, ANSWER_MS)
     if (vm.wanted === 'stopped') refuse(unreachable(vm, port, 'off'))
     const { id, name, spec } = guestOf(context, vm)
-    return { ...ticketFor(context, { id, name }, by, { kind: 'forward', spec, port }), id }
+    const userData = port === 22 && spec.cloudInit ? yield* attempt(storedUserData(context, id)) : undefined
+    const user = userData?.ok && defaultUserIn(userData.value ?? '')
+    return {
+      ...ticketFor(context, { id, name }, by, { kind: 'forward', spec, port }),
+      id,
+      ...(user && { user }),
+    }
   },
 
   *'vm.addresses'(context, call) {
@@ -129,7 +138,10 @@ export function ticketFor(
     const { peers, sites } = context.agreement.mesh.state
     return `${sites[peers[id]?.site ?? '']?.name ?? siteName}/${nameOfPeer(context, id)}`
   }
+  const startedAt = context.vms.startedAt(vm.id)
+  const mayBeBooting = startedAt !== undefined && ports.clock.wallMs() - Date.parse(startedAt) < GUEST_BOOT_MS
   return {
+    ...(mayBeBooting && { mayBeBooting }),
     peer,
     host: peerName,
     vm: vm.name,

@@ -14,7 +14,7 @@ import type { Answer, Params } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { withHintSites } from '../../toolkit/hints.ts'
-import { searchImage } from '../images/search.ts'
+import { forCreation, searchImage } from '../images/search.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
 import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
 import { choiceOf, collectOffers, noSiteFor } from '../placement/offers.ts'
@@ -60,7 +60,7 @@ export function* createElsewhere(
   const found = yield* parallel(names, (name) => attempt(searchImage(context, name)))
   // An id that is in no catalog is left out, because its size is unknown.
   const images = found.flatMap((each, at) =>
-    each.ok && each.value.site !== '' ? [{ ...each.value, name: names[at] ?? '' }] : [],
+    each.ok && each.value.site !== '' ? [forCreation(each.value, names[at] ?? '')] : [],
   )
   const order = { ...terms, name: terms.spec.name, images }
   const created = yield* attempt(

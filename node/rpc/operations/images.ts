@@ -44,6 +44,7 @@ export const IMAGES = {
       bytes: z.number(),
       dataBytes: z.number(),
       container: imageView.shape.container,
+      cloud: imageView.shape.cloud,
       project: z.string().optional(),
     }),
     kind: 'image-found',
@@ -75,6 +76,7 @@ export const IMAGES = {
         .regex(/^(|sha256:[0-9a-fA-F]{64}|sha512:[0-9a-fA-F]{128})$/, 'must be sha256:HEX or sha512:HEX')
         .default(''),
       bwlimit,
+      cloud: imageView.shape.cloud,
       container: z
         .strictObject({
           arch: z.enum(CONTAINER_ARCHS).optional(),

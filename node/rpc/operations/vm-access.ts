@@ -11,6 +11,7 @@ const ticket = z.object({
   host: z.string(),
   vm: z.string(),
   ticket: z.string(),
+  mayBeBooting: z.boolean().optional().describe('the guest was started in the last few minutes'),
 })
 const sidecar = z.string().max(32).optional()
 const entersGuest = {
@@ -73,7 +74,10 @@ export const VM_ACCESS = {
   'vm.forward': {
     params: visit.extend({ port: z.int().min(1).max(65_535) }),
     ...entersGuest,
-    answer: ticket.extend({ id: z.string() }),
+    answer: ticket.extend({
+      id: z.string(),
+      user: z.string().optional().describe('the user for SSH, if `vm create` has set up the login'),
+    }),
   },
   /** Lists or reads files in a recovery point, by default the newest. A holder of the point answers. */
   'vm.files': {

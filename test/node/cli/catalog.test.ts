@@ -19,7 +19,8 @@ async function open(t: ExecutionContext, replies: Replies = {}) {
   await mirror.open(file)
   t.teardown(() => (mirror.close(), peer.end()))
   mirror.files.set(`${DEBIAN}/SHA512SUMS`, `${LONG}  debian-13-generic-amd64.qcow2\n`)
-  const godwit = (line: string) => type(peer, line.split(' '), fakeIo({ env: { GODWIT_CATALOG: file } }))
+  const godwit = (line: string) =>
+    type(peer, line.split(' '), fakeIo({ env: { GODWIT_CATALOG: file, HOME: peer.dir } }))
   const asked = (method: string) =>
     peer.peer.asked
       .filter((each) => each.method === method)
@@ -152,4 +153,28 @@ test('a file adds images, and each mistake names its cause', async (t) => {
   t.like(asked('image.import'), [{ checksum: `sha256:${SHORT}` }])
   writeFileSync(file, 'images:\n  till:7:\n    user: till\n    x86-64: { url: ftp://a/b, checksum: SUMS }\n')
   t.regex((await godwit('image catalog')).stderr, /catalog\.yaml:4:.*http or https/)
+})
+
+const cloud = { name: 'debian:13', user: 'debian', arch: 'x86-64', firmware: 'uefi' }
+const found = { image: SHORT, bytes: 1, dataBytes: 1 }
+
+test('an image of the catalog keeps its defaults under another name, and is not downloaded again', async (t) => {
+  const { asked, godwit } = await open(t, {
+    'image.search': { ...found, cloud },
+    'image.list': [{ ...imageView, name: 'base', cloud }],
+  })
+  const spec = () => asked('vm.create').at(-1)?.['spec']
+  t.regex((await godwit('vm create web --image base --detach')).stderr, /^log in as debian with the password/)
+  t.like(spec(), { memoryMiB: 1024, firmware: 'uefi', nics: [{ kind: 'user' }] })
+  t.regex(JSON.stringify(spec()), /ssh-ed25519 .*qemu-guest-agent/)
+  t.notRegex((await godwit('vm create web --image debian:13 --nic none --detach')).stderr, /warning/)
+  t.like(spec(), { nics: [], disks: [{ image: 'base' }] })
+  t.deepEqual(asked('image.import'), [])
+})
+
+test('an image of your own gets no defaults whatever its name, and the command says what the VM lacks', async (t) => {
+  const { asked, godwit } = await open(t, { 'image.search': found })
+  const { stderr } = await godwit('vm create web --image debian-13 --detach')
+  t.regex(stderr, /web has no NIC.*\n.*web gets no password or SSH key/)
+  t.like(asked('vm.create')[0]?.['spec'], { memoryMiB: 512, nics: [], cloudInit: undefined })
 })

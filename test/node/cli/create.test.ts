@@ -24,6 +24,7 @@ test('flags make a spec', async (t) => {
   t.is(said.exit, 0, said.stderr)
   t.is(said.stdout, `name:   web\nhost:   crane\nepoch:  1.1\nid:     ${vmView.id}\n`)
   t.deepEqual(peer.peer.asked, [
+    { method: 'image.search', params: { name: 'debian-12' } },
     {
       method: 'vm.create',
       params: {
@@ -126,7 +127,10 @@ test('a file makes a spec, and its mistakes have a position', async (t) => {
   const said = await type(peer, ['vm', 'create', '-f', file, '--dry-run'])
   t.is(said.exit, 0)
   t.like(peer.peer.asked[0], { params: { dryRun: true, spec: { name: 'web', memoryMiB: 1_024 } } })
-  t.is(said.stderr, 'web would be placed on crane\n')
+  t.regex(
+    said.stderr,
+    /^warning: web has no NIC.*\nwarning: web gets no password.*\nweb would be placed on crane\n$/,
+  )
   const piped = fakeIo({ stdin: 'name: web\ndisks: [{image: debian-12}]\n' })
   t.is((await type(peer, ['vm', 'create', '-f', '-', '--detach'], piped)).exit, 0)
 
@@ -160,7 +164,7 @@ test('what is no file is refused within seconds', async (t) => {
 })
 
 test('vm create waits until the VM runs, and fails if the VM fails', async (t) => {
-  const argv = ['vm', 'create', 'web', '--image', 'debian-12']
+  const argv = ['vm', 'create', 'web', '--disk', '1GiB', '--nic', 'user']
   const states = ['fetching', 'fetching', 'starting', 'running']
   const peer = await served({
     'vm.show': (_: unknown, call: number) =>

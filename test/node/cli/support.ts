@@ -435,6 +435,7 @@ const REPLIES: Replies = {
   'vm.plan': [{ vm: 'db', operation: 'start', why: 'wanted running, is stopped' }],
   'image.list': [imageView],
   'image.show': imageView,
+  'image.search': { image: imageView.id, bytes: imageView.bytes, dataBytes: imageView.dataBytes },
   'image.publish': { job: jobView.id },
   'image.unpublish': { id: 'ab'.repeat(32), name: 'debian-12' },
   'image.import': { job: jobView.id },

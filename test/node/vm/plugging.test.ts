@@ -64,3 +64,7 @@ test('from layout 5 on the spec of a running guest counts the CPUs that were plu
   t.like(grown(once, 6), { cpus: 6, pluggedCpus: 4 })
   t.false('pluggedCpus' in grown({ ...running, machine: 4 }, 3), 'older peers do not know the key')
 })
+
+test('an ejected disc changes its drive and no disk', (t) => {
+  t.like(plugs({ disks: [first, { ...drive, ejected: true }] }), { changes: [], slots: [2] })
+})

@@ -46,7 +46,8 @@ export const layoutTwo = {
       // number.
       if (own === undefined) return diskBlock(disk, index)
       // With direct kernel boot the indexes start at 1, because QEMU gives boot index 0 to the kernel.
-      const drive = `drive=disk${index},bootindex=${boots.indexOf(position) + (paths.linux ? 1 : 0)}`
+      const boot = `bootindex=${boots.indexOf(position) + (paths.linux ? 1 : 0)}`
+      const drive = own.ejected ? boot : `drive=disk${index},${boot}`
       const device =
         own.media === 'cdrom'
           ? discDevice(spec, discsBefore(spec, position), drive)

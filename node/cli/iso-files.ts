@@ -1,0 +1,82 @@
+/** `--cdrom ./debian.iso`: imports a file or a URL as the image `debian.iso`, and puts that image into the drive. */
+import { statSync } from 'node:fs'
+import { basename, resolve } from 'node:path'
+import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
+import { JOB_TIMEOUT, START_MS } from './commands/job.ts'
+import { unless, usage } from './failures.ts'
+import { readByPeer } from './named-files.ts'
+import { durationOf, type Session } from './session.ts'
+import { exitOf, follow, summary } from './waits/job.ts'
+
+type Spec = { readonly disks?: readonly { readonly image?: string; readonly media?: string }[] }
+type Iso = { readonly typed: string; readonly name: string; readonly bytes: number }
+
+const IS_URL = /^https?:\/\//i
+const IS_PATH = /^\.{0,2}\//
+const SUFFIX = '.iso'
+
+/** Returns the values of --cdrom that are files or URLs. The size of a URL is unknown, and given as 1. */
+export function typedIsos(session: Session): Iso[] {
+  const single = session.text('cdrom')
+  return (single === undefined ? session.list('cdrom') : [single]).flatMap((typed) => {
+    if (IS_URL.test(typed)) return { typed, name: imageNameOf(typed.replace(/[?#].*/, '')), bytes: 1 }
+    const found = statSync(resolve(session.io.cwd, typed), { throwIfNoEntry: false })
+    if (found?.isDirectory() === false) return { typed, name: imageNameOf(typed), bytes: found.size }
+    return IS_PATH.test(typed) ? usage(`--cdrom ${typed}: there is no such file`) : []
+  })
+}
+
+/**
+ * Returns the spec with an image in place of each file, or the exit status of an import that did not end. The spec
+ * names the image by its id, because another file with the same name becomes a new version of that image.
+ */
+export async function withIsoImages(session: Session, spec: Spec): Promise<object | number> {
+  let { disks } = spec
+  for (const iso of typedIsos(session)) {
+    if (await namesImage(session, iso)) continue
+    if (session.has('dryRun')) session.note(`${iso.typed} would be imported as the image ${iso.name}`)
+    const image = session.has('dryRun') ? iso.name : await importIso(session, iso)
+    if (typeof image === 'number') return image
+    disks = disks?.map((disk) =>
+      disk.media === 'cdrom' && disk.image === iso.typed ? { ...disk, image } : disk,
+    )
+  }
+  return { ...spec, ...(disks && { disks }) }
+}
+
+/** A word that names both an image and a file means the image. */
+async function namesImage(session: Session, { typed }: Iso): Promise<boolean> {
+  if (IS_URL.test(typed) || IS_PATH.test(typed)) return false
+  const search = session.get('image.search', { name: typed })
+  const found = await unless(['NOT_FOUND', 'PEER_UNREACHABLE', 'USAGE'], search)
+  if (found !== undefined)
+    session.note(`${typed} is the image with that name; for the file, write ./${typed}`)
+  return found !== undefined
+}
+
+async function importIso(session: Session, { name, typed }: Iso): Promise<string | number> {
+  let image = name
+  const run = async (path: string, needs?: 'command'): Promise<number> => {
+    const { job } = await session.get('image.import', { name, path, replace: true }, START_MS)
+    const timeoutMs = session.timeoutOr(durationOf('--timeout', JOB_TIMEOUT))
+    const terms = { timeoutMs, needsCommand: needs !== undefined, begun: { kind: 'image-import' } } as const
+    const end = await follow(session, job, terms)
+    if ('job' in end) {
+      image = end.job.result['image'] ?? name
+      session.note(summary(end.job).split('\n')[0] ?? '')
+    }
+    return exitOf(end)
+  }
+  const exit = await (IS_URL.test(typed)
+    ? run(typed)
+    : readByPeer(session, resolve(session.io.cwd, typed), run))
+  return exit === 0 ? image : exit
+}
+
+/** The name always ends with `.iso`, so that the file does not become a new version of a disk's image. */
+function imageNameOf(path: string): string {
+  const stem = basename(path.toLowerCase(), SUFFIX)
+    .replaceAll(/[^a-z0-9._]+/g, '-')
+    .replace(/^[._-]+/, '')
+  return (stem.slice(0, NAME_LENGTH_MAX - SUFFIX.length) || 'disc') + SUFFIX
+}
