@@ -185,7 +185,7 @@ const WORK_DATA: Readonly<Record<Busy, Part[][]>> = {
 }
 
 // prettier-ignore
-const code = (busy: Busy | undefined, obeys: boolean, ownsTicks: boolean): Part[][] => [
+const code = (busy: Busy | undefined, obeys: boolean, ownsTicks: boolean, stepTicks: number): Part[][] => [
   [0xfa],                                           // cli
   [0x31, 0xc0],                                     // xor ax, ax
   [0x8e, 0xd8],                                     // mov ds, ax
@@ -222,7 +222,7 @@ const code = (busy: Busy | undefined, obeys: boolean, ownsTicks: boolean): Part[
   [0xba, ...word(PM1_STATUS), 0xed],                // mov dx, PM1_STATUS; in ax, dx
   [0xf6, 0xc4, 0x01, 0x75, short('off')],           // test ah, PWRBTN_STS >> 8; jnz off
   [0xa1, ...word(0x046c), 0x29, 0xd8],              // mov ax, [0x46c]; sub ax, bx
-  [0x3d, ...word(busy === undefined ? 2 : 1), 0x72, short('wait')], // cmp ax, 2; jb wait
+  [0x3d, ...word(busy === undefined ? stepTicks : 1), 0x72, short('wait')], // cmp ax, stepTicks; jb wait
   [0x66, 0xff, 0x06, ...word(COUNT)],               // inc dword [COUNT]
   // A busy guest would write to the same place a hundred times a second.
   ...(busy === undefined ? STORE : []),
@@ -296,8 +296,8 @@ const code = (busy: Busy | undefined, obeys: boolean, ownsTicks: boolean): Part[
 ]
 
 /** The boot sector, 512 bytes with its signature; what lies behind the code is free for a partition table. */
-export const bootSector = (busy?: Busy, obeys = false, ownsTicks = false): Uint8Array =>
-  assemble(code(busy, obeys, ownsTicks).flat())
+export const bootSector = (busy?: Busy, obeys = false, ownsTicks = false, stepTicks = 2): Uint8Array =>
+  assemble(code(busy, obeys, ownsTicks, stepTicks).flat())
 
 /** Another guest: prints the text at the start of its second and third disk, whichever controller they are on, then `done`, and halts. */
 // prettier-ignore

@@ -35,6 +35,8 @@ export type GuestImage = {
   readonly isVersatile?: boolean
   /** It survives a timer interrupt that arrives twice, as under KVM in an emulated host. */
   readonly ownsTicks?: boolean
+  /** It counts once in so many ticks of the BIOS, which take 55 ms each. A slower guest costs less CPU. */
+  readonly stepTicks?: number
 }
 
 const GUEST_IMAGE: GuestImage = { bytes: 256 * MIB, randomBytes: 32 * MIB, seed: 1 }
@@ -44,7 +46,7 @@ export async function buildGuestImage(path: string, image: GuestImage = GUEST_IM
   const file = await open(path, 'w')
   try {
     const obeys = image.obeys ?? image.isVersatile
-    await file.write(bootSector(image.busy, obeys, image.ownsTicks), 0, SECTOR_BYTES, 0)
+    await file.write(bootSector(image.busy, obeys, image.ownsTicks, image.stepTicks), 0, SECTOR_BYTES, 0)
     if (image.isVersatile === true)
       for (const [offset, bytes] of uefiParts()) await file.write(bytes, 0, bytes.length, offset)
     await file.write(counterSector(image.count ?? 0), 0, SECTOR_BYTES, COUNTER_LBA * SECTOR_BYTES)

@@ -41,6 +41,7 @@ export async function writeTinyGuest(file: string): Promise<void> {
     randomBytes: 2 * 1024 ** 2,
     seed: 1,
     isVersatile: true,
+    stepTicks: 36,
   })
   await run([`qemu-img convert -f raw -O qcow2 '${raw}' '${file}'`])
   rmSync(raw)

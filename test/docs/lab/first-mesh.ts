@@ -8,7 +8,7 @@ import type { PageLab } from './page-lab.ts'
 /** The hosts offer the same room on every machine. */
 const CAPACITY = { cpus: 8, memoryMiB: 16_384, diskGiB: 500 }
 /** A guest writes this to its console when it has booted. */
-const BOOTED = { tiny: 'godwit-guest count', small: 'small-linux: ready', debian: 'Cloud-init .* finished' }
+const BOOTED = { tiny: 'godwit-guest boot', small: 'small-linux: ready', debian: 'Cloud-init .* finished' }
 
 /** @param run Runs a script on a host, and throws if the script fails. */
 export async function formMesh(
