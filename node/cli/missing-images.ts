@@ -14,7 +14,11 @@ import { typedIsos } from './iso-files.ts'
 
 /** An image that was downloaded, or that a dry run takes as downloaded. */
 type Obtained = { readonly name: string; readonly bytes: number }
-type Spec = { readonly runtime?: string; readonly disks?: readonly { readonly image?: string }[] }
+type Spec = {
+  readonly arch?: string
+  readonly runtime?: string
+  readonly disks?: readonly { readonly image?: string }[]
+}
 
 /** The timeouts for planning and for running a download, enough for a terabyte on a distant peer. */
 const PLAN_MS = 60_000
@@ -44,6 +48,9 @@ export async function withImages<T extends object>(
       if (image === undefined) throw error
       if (typeof image === 'number') return image
       if (session.has('dryRun')) awaited = [...(awaited ?? []), image]
+      // A new container takes its architecture from its image, for which a dry run assumes that of the peer.
+      if (session.has('dryRun') && wanted.runtime === CONTAINER)
+        wanted = { arch: await (await import('./catalog/download.ts')).archOf(session), ...wanted }
       const { name } = image
       const disks = wanted.disks?.map((disk) => (disk.image === typed ? { ...disk, image: name } : disk))
       wanted = { ...wanted, ...(disks !== undefined && { disks }) }

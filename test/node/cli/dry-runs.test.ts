@@ -1,6 +1,6 @@
 /** The command line against simulated peers: a dry run ends as the real command does, and a refused value names its flag. */
 import test from 'ava'
-import { simulated } from '../../pairs/simulated.ts'
+import { ABILITIES, simulated } from '../../pairs/simulated.ts'
 
 /** Commands in the order in which they are typed, each with whether it works. */
 const LINES: readonly (readonly [line: string, works: boolean, peer?: string])[] = [
@@ -57,6 +57,7 @@ const LINES: readonly (readonly [line: string, works: boolean, peer?: string])[]
 
 test('a dry run has the exit status of the real command', (t) =>
   simulated(async (stage) => {
+    for (const host of stage.cluster.hosts) host.abilities = { ...ABILITIES, arch: 'x86_64' }
     const wrong: string[] = []
     for (const [line, works, peer = 'harbour-2'] of LINES) {
       const dry = await stage.type({ peer }, [...line.split(' '), '--dry-run'])
