@@ -19,6 +19,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { decodeText, lowerFirst } from '../text.ts'
 import { faultIn, parseBounded } from './yaml-bounds.ts'
+import { PLAIN_ISSUES, mustBe } from './plain-issues.ts'
 
 export type Parse<S extends z.ZodType> = {
   readonly code: 'CONFIG_INVALID' | 'SPEC_INVALID'
@@ -167,7 +168,7 @@ export function checkValue<S extends z.ZodType>(
   value: unknown,
   { aliases = {}, synonyms = {} }: Pick<Source, 'aliases' | 'synonyms'> = {},
 ): Checked<z.output<S>> {
-  const checked = schema.safeParse(value)
+  const checked = schema.safeParse(value, PLAIN_ISSUES)
   if (checked.success) return { value: checked.data }
   const { issues } = checked.error
   // An unknown key is reported first, because a misspelt key also causes an issue about a missing key.
@@ -338,10 +339,6 @@ const KINDS: Readonly<Record<string, string>> = {
   record: 'a map of keys to values',
   array: 'a list',
 }
-const COUNTED: Readonly<Record<string, string>> = { string: 'characters', array: 'entries' }
-
-const mustBe = (origin: string, bound: string): string =>
-  COUNTED[origin] === undefined ? `must be ${bound}` : `must have ${bound} ${COUNTED[origin]}`
 
 function kindOf(value: unknown): string {
   if (value === null) return 'nothing'
