@@ -245,7 +245,8 @@ async function openAll(
     starts,
   })
   closers.push(() => container.close())
-  const drivers = new Drivers({ qemu, container, ...programs })
+  const reservedMemoryMiB = config.witness ? 0 : config.capacity.reservedMemoryMiB
+  const drivers = new Drivers({ qemu, container, ...programs }, { reservedMemoryMiB })
   const guests = drivers.access
   const logs = new MovedLogs({ transport, guests, name, wallMs: () => clock.wallMs() })
   carryLogs(drivers.guests, logs)

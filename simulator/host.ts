@@ -620,7 +620,6 @@ export class SimHost {
       },
       failedChecks: () => this.failedChecks,
       power: () => 'mains',
-      capacity: () => ({ cpus, memoryMiB, diskBytes }),
     }
   }
 }

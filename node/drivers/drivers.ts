@@ -51,6 +51,7 @@ export class Drivers {
   readonly pairing: Pairing
   readonly #byName: ReadonlyMap<string, Driver>
   readonly #nameIn: NameIn
+  readonly #reservedMemoryMiB: number
   #vms: ReadonlyMap<VmId, unknown> = new Map()
   #grantOf: Granted['of'] = () => undefined
   #storedOf: (vm: VmId) => Stored | undefined = () => undefined
@@ -58,10 +59,11 @@ export class Drivers {
   /** @param nameIn Returns the name of the driver that a spec asks for. */
   constructor(
     byName: { readonly [QEMU]: Driver; readonly [name: string]: Driver },
-    nameIn: NameIn = driverOf,
+    { nameIn = driverOf, reservedMemoryMiB = 0 }: { nameIn?: NameIn; reservedMemoryMiB?: number } = {},
   ) {
     this.#byName = new Map(Object.entries(byName))
     this.#nameIn = nameIn
+    this.#reservedMemoryMiB = reservedMemoryMiB
     this.all = Object.values(byName)
     this.main = byName[QEMU]
     this.guests = routedGuests(this)
@@ -162,6 +164,7 @@ export class Drivers {
     return (
       main && {
         ...main,
+        ...(this.#reservedMemoryMiB > 0 && { reservedMemoryMiB: this.#reservedMemoryMiB }),
         ...(folders.length > 0 && { folders }),
         ...(runtimes.length > 0 && { runtimes }),
         ...(pools.length > 0 && { pools }),

@@ -1,11 +1,11 @@
 /** Measurements of a Linux host, from /proc and statfs. A missing file only zeroes its own values. */
 import { lookup } from 'node:dns'
 import { readdirSync, statfsSync } from 'node:fs'
-import { availableParallelism, type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
+import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import type { HostSample } from '../../protocols/telemetry/messages.ts'
 import { textOf } from '../base/files.ts'
-import type { Capacity, HostFacts } from './history/host-facts.ts'
+import type { HostFacts } from './history/host-facts.ts'
 import {
   type CpuTimes,
   loadBetween,
@@ -20,11 +20,6 @@ import {
 import { probeDataFolder } from '../../storage/files/system/write-probe.ts'
 import { answer } from '../../storage/images/answer-promise.ts'
 
-const MIB = 1024 ** 2
-const GIB = 1024 ** 3
-/** Memory that VMs may not use: for the kernel, this peer (150 MiB) and QEMU itself (some 50 MiB a guest). */
-const RESERVED_MEMORY_MIB = 512
-const RESERVED_MEMORY_SHARE = 1 / 8
 const SOCKETS = [
   ['tcp', 'tcp'],
   ['tcp6', 'tcp'],
@@ -32,8 +27,6 @@ const SOCKETS = [
   ['udp6', 'udp'],
 ] as const
 const SUPPLIES = '/sys/class/power_supply'
-/** Disk space that VMs may not use: a full file system would stop this peer as well. */
-const RESERVED_DISK_SHARE = 1 / 10
 
 type Places = {
   readonly folder: string
@@ -116,18 +109,6 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
     probeWrite: (done, writesData) => answer(done, () => probeDataFolder(folder, writesData)),
 
     power: () => (isDischarging(supplies) ? 'battery' : 'mains'),
-
-    capacity(): Capacity {
-      const totalMiB = parseMemory(read('meminfo')).totalBytes / MIB
-      const reservedMiB = Math.max(RESERVED_MEMORY_MIB, totalMiB * RESERVED_MEMORY_SHARE)
-      // The capacity is based on the total space, not the free space, because existing VMs count against it.
-      const diskBytes = disk().totalBytes * (1 - RESERVED_DISK_SHARE)
-      return {
-        cpus: availableParallelism(),
-        memoryMiB: Math.max(0, Math.floor(totalMiB - reservedMiB)),
-        diskBytes: Math.floor(diskBytes / GIB) * GIB,
-      }
-    },
   }
 }
 

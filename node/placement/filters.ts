@@ -55,6 +55,7 @@ export const FILTERS: readonly Filter[] = [
     cause: causeOfUnmet,
   },
   { name: 'ties', isPlanned: true, refuse: whyTied },
+  { name: 'reserved memory', refuse: whyReserved },
   { name: 'memory', isPlanned: true, refuse: CAPACITY.memory },
   { name: 'cpu', isPlanned: true, refuse: CAPACITY.cpu },
   { name: 'disk', isPlanned: true, refuse: CAPACITY.disk },
@@ -95,6 +96,17 @@ export const FILTERS: readonly Filter[] = [
   },
   { name: 'labels', refuse: CAPACITY.labels },
 ]
+
+/** Refuses a new or growing VM that would take the memory which the host keeps for itself. */
+function whyReserved({ capacity, committed, published }: Host, request: PlaceRequest): string | undefined {
+  const { addedMemoryMiB = 0, memoryMiB } = request
+  const reservedMiB = published?.abilities?.reservedMemoryMiB ?? 0
+  const freeMiB = Math.max(0, capacity.memoryMiB - reservedMiB - committed.memoryMiB)
+  if (reservedMiB === 0 || addedMemoryMiB <= freeMiB) return undefined
+  const wanted = `${addedMemoryMiB} ${addedMemoryMiB < memoryMiB ? 'more ' : ''}MiB of memory wanted`
+  const kept = `the host keeps ${reservedMiB} MiB for itself (capacity.reservedMemoryMiB in its configuration)`
+  return `${wanted}, ${freeMiB} of ${capacity.memoryMiB} free, as ${kept}`
+}
 
 /** Returns the cause for which a host is out of service. */
 export function causeOfAbsence(logs: Host['logs'], host: string): BareCode {

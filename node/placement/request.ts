@@ -25,6 +25,11 @@ export type PlaceRequest = Demand & {
   readonly isMove?: boolean
   /** Whether `vm create` makes the VM, so that it comes neither from another host nor from a recovery point. */
   readonly isNew?: boolean
+  /**
+   * The memory of a new VM, or the memory by which a VM grows. It is absent for a VM that moves or comes back from a
+   * loss, because such a VM may use the memory that a host keeps for itself.
+   */
+  readonly addedMemoryMiB?: number
   /** Whether the operator's command has named the host. */
   readonly isHostNamed?: boolean
   /** Set when a failover has found no host that keeps every rule. */

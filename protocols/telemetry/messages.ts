@@ -112,6 +112,8 @@ const abilities = record({
   ),
   /** The names of the host's folders that containers may mount. */
   folders: optional(looseList(text(32), HOST_FOLDERS_MAX)),
+  /** The part of the host's memory capacity that new and growing VMs must leave free. */
+  reservedMemoryMiB: optional(counter),
 })
 
 /** The first failing router of a host, with its network and the reason. */

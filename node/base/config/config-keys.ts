@@ -213,6 +213,14 @@ const ROWS = [
     otherwise: 'all of the host',
   },
   {
+    key: 'capacity.reservedMemoryMiB',
+    byFleet: true,
+    flag: 'reserved-memory-mib',
+    kind: 'number',
+    summary: 'part of capacity.memoryMiB that new and growing VMs leave to the host, in MiB',
+    otherwise: 'a 16th, from 512 to 4096; 0 if capacity.memoryMiB is set',
+  },
+  {
     key: 'capacity.diskGiB',
     byFleet: true,
     flag: 'disk-gib',

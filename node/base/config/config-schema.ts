@@ -234,6 +234,7 @@ export const SCHEMAS = {
   'http.keyFile': path,
   'capacity.cpus': z.int().min(0).max(4_096),
   'capacity.memoryMiB': sizeIn(1024 ** 2, 64 * 1024 ** 2),
+  'capacity.reservedMemoryMiB': sizeIn(1024 ** 2, 64 * 1024 ** 2),
   'capacity.diskGiB': sizeIn(1024 ** 3, 1024 ** 2),
   'capacity.pools': z.record(z.string(), z.preprocess(numberIfDigits, sizeIn(1024 ** 3, 1024 ** 2))),
   pools,

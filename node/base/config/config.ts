@@ -278,6 +278,10 @@ function split(word: string): [string, unknown] {
   return at < 0 ? [word, undefined] : [word.slice(0, at), word.slice(at + 1)]
 }
 
+/** Returns the memory that a host keeps by default: for its system, the peer (150 MiB) and QEMU (some 50 MiB a guest). */
+const reserveOf = ({ memoryMiB }: Machine): number =>
+  Math.min(4_096, Math.max(512, Math.floor(memoryMiB / 16)))
+
 /** Completes a configuration with the default of each key that is not given. */
 function complete(given: Partial<Values>, env: Environment, machine: Machine): Config {
   const dataDir = given.dataDir ?? defaultDataDir(env, machine.root)
@@ -308,6 +312,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     'http.keyFile': given['http.certFile'] ?? '',
     'capacity.cpus': machine.cpus,
     'capacity.memoryMiB': machine.memoryMiB,
+    'capacity.reservedMemoryMiB': given['capacity.memoryMiB'] === undefined ? reserveOf(machine) : 0,
     'capacity.diskGiB': given['capacity.diskGiB'] ?? machine.diskGiB(dataDir),
     'capacity.pools': {},
     pools: {},

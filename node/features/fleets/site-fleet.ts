@@ -196,10 +196,22 @@ function* perform(own: Memory, step: Step, fleet: SiteFleet): Routine {
   const params = {
     spec: { ...target.spec, name: nameOf(fleet.name, index), disks: disksOf(target.spec, index) },
     start: !isSpare,
+    isReturning: hasLostHost(context),
     dryRun: false,
   }
   const images = target.images.map((each) => ({ ...each, name: each.image }))
   yield* createNew(context, params, images, vm)
+}
+
+/** For so long after its site has lost a host, a VM that a fleet creates counts as the replacement of a lost VM. */
+const REPLACEMENT_MS = 7 * 86_400_000
+
+/** Returns whether a host of this site was lately removed with its VMs, as when a spare replaces it. */
+function hasLostHost({ agreement, config, observation }: Memory['context']): boolean {
+  const sinceMs = observation.time().nowMs - REPLACEMENT_MS
+  return Object.values(agreement.mesh.state.removed ?? {}).some(
+    ({ atMs, orphans, site }) => site === config.identity.site && orphans > 0 && atMs > sinceMs,
+  )
 }
 
 function* fetchImages(

@@ -321,7 +321,9 @@ export function hostRefuses(
   // The host's abilities are checked only if the VM's hardware changes.
   const published = (abilities ?? told) &&
     changedKeys(specOf(vm), spec).atNextStart.length > 0 && { published: { abilities } }
-  const why = host && whyNotStay(requestOf({ ...vm, name: spec.name, spec: text }), { ...host, ...published })
+  const request = requestOf({ ...vm, name: spec.name, spec: text })
+  const addedMemoryMiB = request.memoryMiB - requestOf(vm).memoryMiB
+  const why = host && whyNotStay({ ...request, addedMemoryMiB }, { ...host, ...published })
   return why === undefined
     ? undefined
     : { code: 'NO_HOST', vm: vm.name, reasons: [{ host: nameOfPeer(context, vm.host), why }] }

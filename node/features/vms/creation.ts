@@ -69,6 +69,8 @@ type Order = {
    */
   readonly replaces?: VmId | undefined
   readonly twinOf?: VmId | undefined
+  /** Whether a fleet creates the VM in place of a lost one. */
+  readonly isReturning?: boolean | undefined
   readonly start: boolean
   readonly dryRun?: boolean
   readonly queued?: Ticket | undefined
@@ -125,10 +127,11 @@ export function* createNew(
     dryRun,
     extendsRule,
     host,
+    isReturning,
     queued,
     spec: written,
     start,
-  }: Params<'vm.create'> & Pick<Order, 'queued'>,
+  }: Params<'vm.create'> & Pick<Order, 'isReturning' | 'queued'>,
   ofOthers: readonly SiteImage[],
   id?: VmId,
 ): Routine<Created> {
@@ -150,7 +153,17 @@ export function* createNew(
   refuseIf(whyNotAutomatic(state, spec))
   const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
   const preferred = spec.disks.map((disk) => recordNamed(state, disk.volume ?? '')?.host).find(Boolean)
-  return yield* create(context, { id, dryRun, queued, start, preferred, required, spec: complete, disks })
+  return yield* create(context, {
+    id,
+    dryRun,
+    isReturning,
+    queued,
+    start,
+    preferred,
+    required,
+    spec: complete,
+    disks,
+  })
 }
 
 function* create(context: Context, order: Order): Routine<Created> {
@@ -232,8 +245,11 @@ function* chooseHost(context: Context, order: Order, { id, ...vm }: NewVm, hosts
   const { preferred, replaces } = order
   const mesh = context.agreement.mesh.state
   const isFailover = replaces !== undefined
+  const isReturning = isFailover || order.twinOf !== undefined || order.isReturning === true
+  const demand = requestOf(vm)
   const request = {
-    ...requestOf(vm),
+    ...demand,
+    ...(!isReturning && { addedMemoryMiB: demand.memoryMiB }),
     id: replaces ?? id,
     following: isFailover ? tiedAt(mesh, homeOf(mesh, replaces).site) : [],
     isHostNamed: order.required !== undefined,

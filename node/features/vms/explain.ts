@@ -67,7 +67,8 @@ function* explain(
   vm: Parameters<typeof requestOf>[0] & { host?: string },
   hosts: readonly Host[],
 ): Routine<HostVerdict[]> {
-  const request = requestOf(vm)
+  const demand = requestOf(vm)
+  const request = vm.host === undefined ? { ...demand, addedMemoryMiB: demand.memoryMiB } : demand
   const terms = yield* explainedTerms(context, request, hosts)
   const verdicts = verdictsOn(request, withFreePorts(context, hosts, vm), terms)
   const all = verdicts.map(({ cause, host, verdict }) => ({

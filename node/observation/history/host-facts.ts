@@ -36,8 +36,4 @@ export type HostFacts = {
   readonly failedChecks?: () => FailedCheck[]
   /** Returns the power source, which is `mains` for a host without a battery. */
   power(): 'mains' | 'battery'
-  /** Returns the resources that VMs may use unless the configuration says otherwise. It is called once, at the start. */
-  capacity(): Capacity
 }
-
-export type Capacity = { readonly cpus: number; readonly memoryMiB: number; readonly diskBytes: number }

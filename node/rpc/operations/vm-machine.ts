@@ -26,6 +26,7 @@ const abilities = z.object({
     .optional()
     .describe('what the host lacks for networks (root, or packages), and its IPv4 subnets'),
   folders: z.array(z.string()).optional().describe('names of its folders that containers may mount'),
+  reservedMemoryMiB: z.number().optional().describe('memory that new and growing VMs leave to the host'),
   runtimes: z
     .array(z.object({ name: z.string(), lacks: z.string().optional() }))
     .optional()

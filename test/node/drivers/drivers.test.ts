@@ -24,7 +24,10 @@ function install(mesh: Mesh, name: string, parts: Parts): Box {
       box.isSilent ? done(failed({ code: 'IO', path: 'box', why: 'no answer' })) : inspect(done)
     const capture = parts === 'with capture' && { capture: box.disks.capture.bind(box.disks) }
     const second = parts !== 'none' && { box: { guests: box.guests, disks: box.disks, ...capture } }
-    return new Drivers({ qemu, ...second }, (spec) => (spec.name.startsWith('box') ? 'box' : undefined))
+    return new Drivers(
+      { qemu, ...second },
+      { nameIn: (spec) => (spec.name.startsWith('box') ? 'box' : undefined) },
+    )
   }
   restart(mesh, name)
   return box

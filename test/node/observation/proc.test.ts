@@ -140,16 +140,15 @@ test('this machine has a sample that can be told, in under a millisecond', (t) =
   t.true(Math.min(...times) < 1, `${Math.min(...times)} ms`)
 })
 
-test('a machine that says nothing has a sample of zeros, and nothing to promise', (t) => {
+test('a machine that says nothing has a sample of zeros', (t) => {
   const facts = procFacts({ folder: '/nowhere/at/all', proc: '/nowhere/at/all' })
   const read = facts.sample()
   t.like(read, { cpus: 0, cpuLoad: 0, loadAverage: [], memoryTotalBytes: 0, diskTotalBytes: 0, bootMs: 0 })
   t.false('cpuPressure' in read)
   t.notThrows(() => sample.encode({ ...exampleSample(), ...read }))
-  t.like(facts.capacity(), { memoryMiB: 0, diskBytes: 0 })
 })
 
-test('files of another machine: the load between two samples, and what is kept from VMs', (t) => {
+test('files of another machine: the load between two samples', (t) => {
   const proc = mkdtempSync(join(tmpdir(), 'godwit-proc-'))
   try {
     mkdirSync(join(proc, 'net'))
@@ -160,9 +159,6 @@ test('files of another machine: the load between two samples, and what is kept f
     t.like(facts.sample(), { cpus: 1, cpuLoad: 0.1, receivedBytes: 588_837_817 })
     writeFileSync(join(proc, 'stat'), 'cpu  400 0 0 1000 0 0 0 0 0 0\ncpu0 400 0 0 1000 0 0 0 0 0 0\n')
     t.like(facts.sample(), { cpuLoad: 0.75 })
-    t.is(facts.capacity().memoryMiB, 21_092)
-    writeFileSync(join(proc, 'meminfo'), 'MemTotal: 1048576 kB\n')
-    t.is(facts.capacity().memoryMiB, 512)
   } finally {
     rmSync(proc, { recursive: true })
   }
