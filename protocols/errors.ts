@@ -150,7 +150,7 @@ export type Failure =
    * site.
    */
   | { code: 'REMOVED'; by: string; at: string; site: string; isReplaced?: boolean }
-  | { code: 'PEER_IN_USE'; peer: string; vms: string[] }
+  | { code: 'PEER_IN_USE'; peer: string; vms: string[]; next?: string }
   /** An operation on a volume is refused. Depending on `cause`, `by` names the volume's VM, project or host. */
   | {
       code: 'VOLUME_REFUSED'

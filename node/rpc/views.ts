@@ -795,6 +795,10 @@ export const removalView = z.object({
     .boolean()
     .optional()
     .describe('false: it or its site could not be asked, so it may hold more'),
+  lastOf: z
+    .enum(['site', 'mesh'])
+    .optional()
+    .describe('set if no other peer is left in its site, or in the mesh'),
   orphans: z.array(z.string()).describe('VMs that stay on it, or are moving to it'),
   volumes: z.array(z.string()).optional().describe('free volumes whose data stays on it'),
   leaderless: z

@@ -135,8 +135,9 @@ export const LEAVE: Command = {
   name: 'leave',
   summary: 'Remove this peer from its mesh, and stop it',
   about:
-    'Other peers take over its votes first. The data folder keeps its VMs. `godwit up` refuses the folder until the peer has ' +
-    'joined again.',
+    'Type this before you uninstall Godwit with `apt purge godwit`, and after you have deleted the VMs of this host or moved them ' +
+    'with `godwit peer drain NAME --move-vms`. Other peers take over its votes, and the last peer ends its mesh. The data folder ' +
+    'stays, and `godwit up` refuses it until the peer has joined again.',
   options: [FORCE, YES, DRY_RUN],
   examples: [
     ['leave --yes', 'until godwit join'],
@@ -335,6 +336,7 @@ async function remove(session: Session, name: string): Promise<number> {
     stolen,
     copies = [],
     isComplete,
+    lastOf,
     leaderless,
     orphans,
     peer,
@@ -365,10 +367,17 @@ async function remove(session: Session, name: string): Promise<number> {
       `warning: group ${group} has no quorum now. godwit raft health --group ${group} names the peers that have its log. On one of them: godwit raft recover --group ${group}`,
     )
   noteTheft(session, { stolen }, 'ended')
-  if (own) {
+  if (lastOf === 'site' && orphans.length === 0)
+    session.note(
+      `site ${site} has no host left. To remove it, type on a remaining host: godwit site remove ${site}`,
+    )
+  if (own || lastOf === 'mesh') {
     // Waits, so that a `godwit join` on the next line of a script finds the data folder unlocked.
     const state = (await session.closesWithin(STOP_MS_MAX)) ? 'has stopped' : 'is still stopping'
-    session.note(`this peer ${state}, and keeps its data folder. To come back: godwit join`)
+    const outlook =
+      lastOf === 'mesh' ? 'It was the last peer, so its mesh has ended' : 'To come back: godwit join'
+    session.note('to uninstall the Debian package: apt purge godwit')
+    session.note(`this peer ${state}, and keeps its data folder. ${outlook}`)
   } else if (stolen === undefined)
     session.note(`to admit it again: godwit token create, then godwit join on ${peer}`)
   return 0

@@ -17,7 +17,7 @@ import {
   REMOVERS,
   SITE_RIGHTS,
 } from '../../../protocols/features.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep } from '../../base/routine.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { isTrusted } from '../../state/site-rights.ts'
@@ -43,6 +43,8 @@ import { lacksRole } from '../../toolkit/own-rights.ts'
 import { showTheft } from './stolen.ts'
 import type { Context, Handlers } from './context.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
+import { findDue } from './hand-over.ts'
+import { namesOf } from './sole-copies.ts'
 
 /** The timeout for new voters to catch up, maybe from a snapshot over a slow link, and to be promoted. */
 const HAND_OFF_MS = 60_000
@@ -83,6 +85,8 @@ export const DRAIN_AND_REMOVE = {
       refuseIf(lacksRole(context, 'peer remove', 'operator', peer.siteId))
     if (stolenMs !== undefined) checkTheft(context, peer)
     const listed = yield* findListed(context, peer)
+    if (Object.keys(context.agreement.mesh.state.peers).every((id) => id === context.config.identity.peer))
+      return yield* endMesh(context, peer, listed, { dryRun, force })
     if (!force) checkUnused(context, peer, listed)
     if (!force) yield* checkVotes(context, peer)
     const ending = { orphans: listed.vms.length, idle: !force, stolenMs }
@@ -262,6 +266,29 @@ function* checkVotes(context: Context, peer: FoundPeer): Routine {
     refuse(votesHeld(context, peer, groups, `${uniqueNameOf(context, peer.id)} is not connected`))
 }
 
+/**
+ * Lets the last peer of a mesh leave. No entry is proposed, because no other peer would read it. VMs and volumes
+ * prevent this even with `force`, because no mesh would be left that this peer could join to get them back.
+ */
+function* endMesh(
+  context: Context,
+  peer: FoundPeer,
+  listed: Listed,
+  { dryRun, force }: { readonly dryRun: boolean; readonly force: boolean },
+): Routine<RemovalView> {
+  const vms = listed.vms.slice(0, NAMED_MAX)
+  const next = `the mesh ends with its last peer, so back up what you need, and then: godwit vm delete ${vms.slice(0, 8).join(' ')}`
+  if (vms.length > 0) refuse({ code: 'PEER_IN_USE', peer: peer.name, vms, next })
+  if (listed.site !== 'confirmed') refuse({ code: 'NO_LEADER', group: `site/${peer.site}`, afterMs: 0 })
+  checkUnused(context, peer, force ? { ...listed, remains: [] } : listed)
+  const copies = namesOf((yield* findDue(context, 'removal')).filter(({ kind }) => kind !== 'image'))
+  const why = 'the mesh ends with its last peer'
+  if (copies.length > 0 && !force)
+    refuse({ code: 'LAST_COPIES', peer: peer.name, copies: copies.slice(0, 8), why })
+  if (!dryRun) context.removal.answered(ok(undefined))
+  return { ...removalView(context, peer, listed, copies), lastOf: 'mesh' }
+}
+
 function* drainAndRemove(context: Context, peer: FoundPeer, listed: Listed): Routine<RemovalView> {
   const wasDraining = context.agreement.mesh.state.peers[peer.id]?.draining === true
   yield* drain(context, peer)
@@ -289,6 +316,7 @@ const removalView = (context: Context, peer: FoundPeer, listed: Listed, stored?:
   leaderless: [],
   ...keeping(listed.volumes),
   copies: [...listed.remains, ...(stored ?? [])],
+  ...(!hasNeighbours(context, peer) && { lastOf: 'site' as const }),
   isComplete: stored !== undefined && listed.site === 'confirmed',
 })
 
