@@ -71,6 +71,7 @@ const PARAMETERS = {
   'spec-outdated': {},
   'spec-busy': {},
   'bad-disk': {},
+  'is-folder': {},
   'copy-timeout': {},
   'site-unreachable': {},
 }

@@ -48,6 +48,8 @@ export class SimBackups implements Backups {
   open: Backups['open'] = (place, opening, done) =>
     this.#later(MS.record, done, () => this.#ports.places.open(place, opening, this.#ports.known))
 
+  places: Backups['places'] = (done) => this.#later(0, done, () => [...this.#ports.known.keys()].toSorted())
+
   endpoint: Backups['endpoint'] = (place, done) =>
     this.#later(0, done, () => this.#ports.known.get(place)?.endpoint)
 

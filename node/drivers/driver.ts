@@ -19,6 +19,7 @@ import type { ReadFiles } from './point-files.ts'
 import type { Plugs } from '../vm/plugging.ts'
 import type { Pairing } from './pairing.ts'
 import type { VmSpec } from '../vm/spec.ts'
+import type { Failure } from '../../protocols/errors.ts'
 
 export type Driver<Handle = unknown> = {
   readonly guests: Guests<Handle>
@@ -54,6 +55,8 @@ export type Driver<Handle = unknown> = {
   /** Synchronous copies of disks, if the driver supports them. */
   readonly pairing?: Pairing
   readonly files?: ReadFiles
+  /** Returns why `files` cannot work on this host, so that a command fails before it reads any disk. */
+  readonly whyNoFiles?: () => Failure | undefined
   /**
    * Opens the stream for `vm cp`. It carries a tar archive, and ends once all data is on disk.
    * @param off Given if the VM is stopped. Nothing else then works on its disks until the driver calls `ended`.

@@ -7,8 +7,8 @@ export type FilesOrder = {
   readonly name: string
   /** The images of the recovery point's disks. All must be on this peer, and stay there during the read. */
   readonly disks: DiskState
-  /** `get` gives the content of a file, `ls` a line of JSON for each FileEntry. */
-  readonly action: 'ls' | 'get'
+  /** `get` gives the content of a file, `tar` an archive of a folder, and `ls` a line of JSON for each FileEntry. */
+  readonly action: 'ls' | 'get' | 'tar'
   readonly path: string
   /**
    * The device whose file system is read. By default, the file systems that the guest's operating system mounts are

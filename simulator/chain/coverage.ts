@@ -17,6 +17,8 @@ export const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
     'vm.cp',
     'vm.forward',
     'vm.files',
+    'backup.load',
+    'backup.files',
   ] satisfies Method[],
   'They need a party outside the mesh: a BitTorrent client, a receiver of alerts, a laptop that has logged in, a signer.':
     [

@@ -84,6 +84,8 @@ export type Backups = {
    * opened.
    */
   open(place: string, opening: Opening, done: Done<Opened>): void
+  /** Returns the locations of all repositories that this peer has opened. It does not access them. */
+  places(done: Done<string[]>): void
   /** Returns the URL that an operator has given for the server of a bucket. */
   endpoint(place: string, done: Done<string | undefined>): void
   /**

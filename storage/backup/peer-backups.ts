@@ -25,6 +25,7 @@ import { type LocalImages, localImages } from './local-images.ts'
 import { unusable } from './objects.ts'
 import type { Work } from './place-process.ts'
 import type { PlaceTerms } from './place-work.ts'
+import { usedPlaces } from './known-places.ts'
 
 /**
  * How long a repository's idle child process is kept, so that the consecutive backups of a schedule share the index in
@@ -62,13 +63,14 @@ export function openBackups(
   { shaper = new Shaper(), silentMs = PLACE_SILENT_MS } = {},
 ): Backups & { close(): Promise<void> } {
   const processes = new Map<string, PlaceProcess>()
+  const placesFolder = join(folder, 'backup-places')
   let run = newRun()
   let isClosed = false
 
   function start(place: string): PlaceProcess {
     for (const other of processes.values()) other.endIfIdle()
     const name = hash('sha256', place).slice(0, 32)
-    const file = join(folder, 'backup-places', `${name}.json`)
+    const file = join(placesFolder, `${name}.json`)
     const terms = {
       place,
       file,
@@ -98,6 +100,7 @@ export function openBackups(
   return {
     isSilent: (place) => processes.get(place)?.isSilent === true,
     open: (place, opening, done) => call(place, 'open', [opening], done),
+    places: (done) => answer(done, () => usedPlaces(placesFolder)),
     endpoint: (place, done) => call(place, 'endpoint', [], done),
     list: (place, vm, done) => call(place, 'list', [vm], done),
     save: (place, order, task, done) => call(place, 'save', [order], done, task),

@@ -4,7 +4,7 @@
  * Invariants: a key is on disk before anything is encrypted with it, and is never deleted. A repository is made only
  * for an operator's command. Where this peer has seen a repository before, that also takes `isNew`.
  */
-import { mkdir, readFile } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import { writeWhole } from '../files/system/durable.ts'
@@ -15,17 +15,7 @@ import { counting, isFolder, type Objects, unusable } from './objects.ts'
 import { createRepository, noRepository, openRepository, readMarker, type Repository } from './repository.ts'
 import { encrypting, keyIn, newKey } from './sealing.ts'
 import type { SilenceWatch } from './silence.ts'
-
-type Known = {
-  readonly place: string
-  /** The encryption keys, newest first. There are several if disks are rotated at one mount point. */
-  readonly keys: readonly string[]
-  readonly login?: Login | undefined
-  /** Whether an operator has allowed unencrypted backups at this location. */
-  readonly plain: boolean
-  /** Whether this peer has ever opened a repository at this location. */
-  readonly isUsed: boolean
-}
+import { type Known, readKnown } from './known-places.ts'
 
 export class RepositoryAccess {
   readonly #place: string
@@ -52,12 +42,12 @@ export class RepositoryAccess {
   }
 
   async endpoint(): Promise<string | undefined> {
-    return (await this.#read())?.login?.endpoint
+    return (await readKnown(this.#file))?.login?.endpoint
   }
 
   async connect(writes: boolean, count?: Task['count']): Promise<Repository> {
     const place = this.#place
-    const known = await this.#read()
+    const known = await readKnown(this.#file)
     if (known?.isUsed !== true)
       throw unusable(place, 'this peer has never used it', `godwit vm backup VM --to ${place}`)
     const objects = await this.#objects(known)
@@ -72,7 +62,7 @@ export class RepositoryAccess {
       typed === undefined
         ? undefined
         : (keyIn(typed) ?? refuse('the file has no key of backups, or a digit of the key is wrong'))
-    const before = (await this.#read()) ?? { place, keys: [], plain: false, isUsed: false }
+    const before = (await readKnown(this.#file)) ?? { place, keys: [], plain: false, isUsed: false }
     const keys = [...new Set([given ?? [], before.keys].flat())]
     // Credentials with which an operator only reads do not replace those that scheduled backups need.
     const keepsLogin =
@@ -103,19 +93,6 @@ export class RepositoryAccess {
     if (JSON.stringify(known) !== JSON.stringify(before)) await this.#write(known)
     const isFresh = key !== undefined && key !== given && !(before.isUsed && before.keys.includes(key))
     return { ...(key && { key }), isFresh }
-  }
-
-  async #read(): Promise<Known | undefined> {
-    const path = this.#file
-    try {
-      return JSON.parse(await readFile(path, 'utf8')) as Known
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-      // A syntax error is replaced, because the message of JSON.parse would quote the secrets.
-      throw error instanceof SyntaxError
-        ? new GodwitError({ code: 'DATA_CORRUPT', what: path, why: 'it is not JSON' })
-        : error
-    }
   }
 
   async #write(known: Known): Promise<void> {

@@ -43,6 +43,8 @@ export function contract(name: string, setUp: (t: ExecutionContext) => Promise<S
     t.is(await codeOf((done) => a.backups.open(place, READ, done)), 'BACKUP_PLACE')
     const { isFresh, key } = await toPromise<Opened>((done) => a.backups.open(place, WRITE, done))
     t.true(isFresh)
+    t.deepEqual(await toPromise((done) => a.backups.places(done)), [place])
+    t.deepEqual(await toPromise((done) => b.backups.places(done)), [])
     const backup = await save(a, place, ['one', '', 'two'], 1)
     t.is(await codeOf((done) => b.backups.list(place, undefined, done)), 'BACKUP_PLACE')
     t.is(await codeOf((done) => b.backups.open(place, READ, done)), 'BACKUP_KEY')

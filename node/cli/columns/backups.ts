@@ -5,20 +5,26 @@ import type { BackupRule } from '../../vm/spec-protection.ts'
 import { localTime } from '../input/times.ts'
 import { bytes, shownAs, view, type Views, yesNo } from './column.ts'
 
+const backup = view<BackupView>('id', [
+  'id',
+  'name',
+  { key: 'site', value: (v) => v.site || null },
+  shownAs(localTime)('time', (v: BackupView) => v.at),
+  'snapshot',
+  'guest',
+  yesNo('scheduled', (v) => v.isScheduled),
+  bytes('size', (v) => v.bytes),
+  bytes('added', (v) => v.addedBytes),
+  { key: 'project', wide: true, value: (v) => v.project ?? null },
+  { key: 'vm', wide: true, value: (v) => v.vm },
+])
+
 export const BACKUPS: Views = {
-  backup: view<BackupView>('id', [
-    'id',
-    'name',
-    { key: 'site', value: (v) => v.site || null },
-    shownAs(localTime)('time', (v: BackupView) => v.at),
-    'snapshot',
-    'guest',
-    yesNo('scheduled', (v) => v.isScheduled),
-    bytes('size', (v) => v.bytes),
-    bytes('added', (v) => v.addedBytes),
-    { key: 'project', wide: true, value: (v) => v.project ?? null },
-    { key: 'vm', wide: true, value: (v) => v.vm },
-  ]),
+  backup,
+  'known-backup': {
+    ...backup,
+    columns: [...backup.columns, ...view<{ repository: string }>('repository', ['repository']).columns],
+  },
   'backup-rule': view<BackupRule & { readonly vm: string }>('to', [
     'vm',
     'to',

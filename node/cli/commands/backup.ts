@@ -1,21 +1,20 @@
 /** `vm backup`, and the commands on the backups in a folder or a bucket. */
-import { resolve } from 'node:path'
 import { siteIdOfVm } from '../../../protocols/ids.ts'
-import type { Answer } from '../../rpc/operations.ts'
 import { DEFAULT_BACKUP_KEEP, storedSpan } from '../../vm/protection.ts'
 import { specChangesFor } from '../../vm/rule-changes.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { ArgumentRow, Command, OptionRow } from '../command.ts'
 import { keyFileOf } from '../credentials/key-file.ts'
 import { agreed, asksOperator, YES_AT_TERMINAL } from '../input/confirmation.ts'
-import { unlessOlder, usage } from '../failures.ts'
+import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
 import { follow } from '../waits/job.ts'
 import { restoreAll } from '../restore-all.ts'
 import type { Session } from '../session.ts'
 import { changeRule } from '../spec-change.ts'
-import { readText } from '../input/text-input.ts'
 import { showOrWatch } from '../output/watch.ts'
 import { VMS } from './arguments.ts'
+import { ACCESS, openRepository, PLACE, placeOf, SAVED_VM, WHERE } from './backup-access.ts'
+import { BACKUP_FILES } from './vm-files.ts'
 import { finish, runJob } from './job.ts'
 import { checkKeep } from './keep-flag.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH, restore } from './vm-restore.ts'
@@ -23,9 +22,6 @@ import { limitOf } from '../../vm/runtime-limits.ts'
 
 /** The most VMs that an error message lists. */
 const CHOICES_MAX = 8
-const WHERE = 'a folder on the host of the peer, or s3://bucket/path'
-const PLACE: ArgumentRow = { name: 'place', summary: WHERE, file: 'host' }
-const SAVED_VM: ArgumentRow = { name: 'vm', summary: 'name, site/name or id that the VM had' }
 const ANY_VM: ArgumentRow = {
   name: 'vm',
   summary: 'name, site/name or id that a VM had; all without it',
@@ -35,13 +31,6 @@ const CHECK: OptionRow = {
   flags: '--check <command>',
   summary: "what a drill runs through the guest's agent; without it the guest only has to keep running",
 }
-
-/** The options for accessing a backup repository. The peer remembers them for later commands. */
-const ACCESS: readonly OptionRow[] = [
-  { flags: '--key-file <file>', summary: 'file with the key; needed once on each peer', file: 'read' },
-  { flags: '--plain', summary: 'the backups are not encrypted' },
-  { flags: '--endpoint <url>', summary: 'server of the bucket, unless it is at AWS (AWS_ENDPOINT_URL)' },
-]
 
 export const BACKUP_COMMANDS: readonly Command[] = [
   {
@@ -76,6 +65,10 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     examples: [
       ['vm backup web --to /mnt/usb', 'once'],
       [
+        'vm backup web --to /var/backups/godwit --every 1d --at 02:30 --keep 7d',
+        'each night, kept for a week',
+      ],
+      [
         'vm backup web --to s3://acme/godwit --every 1d --at 02:30 --drill 1w',
         'each night, and try it each week',
       ],
@@ -85,13 +78,19 @@ export const BACKUP_COMMANDS: readonly Command[] = [
   },
   {
     name: 'backup list',
-    summary: 'List the backups in a folder or a bucket',
-    arguments: [PLACE, ANY_VM],
+    summary: 'List the backups that vm backup has written',
+    arguments: [
+      { ...PLACE, summary: `${WHERE}; without it, all that this peer has used`, optional: true },
+      ANY_VM,
+    ],
     options: ACCESS,
-    examples: [['backup list /mnt/usb', 'of all VMs, the oldest first']],
+    examples: [
+      ['backup list', 'in every repository that this peer has used'],
+      ['backup list /mnt/usb', 'of all VMs, the oldest first'],
+    ],
     lists: true,
     timeout: '5m',
-    run: list,
+    run: (session) => (session.words['place'] === undefined ? listKnown(session) : list(session)),
   },
   {
     name: 'backup restore',
@@ -122,6 +121,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     timeout: '24h',
     run: restoreBackup,
   },
+  BACKUP_FILES,
   {
     name: 'backup verify',
     summary: 'Read backups in full, and check them',
@@ -182,7 +182,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     timeout: '5m',
     async run(session) {
       const path = placeOf(session, session.word('place'))
-      const { key } = await open(session, path, false)
+      const { key } = await openRepository(session, path, false)
       if (key === '') usage(`the backups in ${path} are not encrypted`)
       if (session.isText) session.io.out(`${key}\n`)
       else await session.showItem('backup-key', { place: path, key })
@@ -191,60 +191,13 @@ export const BACKUP_COMMANDS: readonly Command[] = [
   },
 ]
 
-/**
- * Returns the absolute path or the URL of a backup repository. Any URL is passed on, and the peer refuses all schemes
- * but s3://.
- */
-function placeOf({ io }: Session, typed: string): string {
-  // An empty argument is refused, because an unset shell variable would otherwise select the current folder.
-  if (typed.trim() === '') usage('the place of the backups is empty: name a folder, or s3://bucket/path')
-  return /^\w+:\/\//.test(typed) ? typed.replace(/^s3/i, 's3').replace(/\/+$/, '') : resolve(io.cwd, typed)
-}
-
-/** Sends the peer the key and the credentials for a repository, and opens it. A new key is printed even with --quiet. */
-async function open(session: Session, path: string, writes: boolean): Promise<Answer<'backup.open'>> {
-  const { io } = session
-  const variable = (...names: string[]): string | undefined =>
-    names.map((name) => io.env[name]?.trim()).find(Boolean)
-  const file = session.text('keyFile')
-  const isBucket = path.startsWith('s3://')
-  if (file !== undefined && session.has('plain')) usage('--plain takes no key')
-  if (!isBucket && session.text('endpoint') !== undefined)
-    usage('--endpoint is for a place such as s3://bucket/path')
-  if (isBucket && variable('AWS_SESSION_TOKEN') !== undefined)
-    usage(
-      'AWS_SESSION_TOKEN is set, and a peer cannot renew temporary credentials: use an access key without one',
-    )
-  const login = {
-    endpoint: session.text('endpoint') ?? variable('AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'),
-    region: variable('AWS_REGION', 'AWS_DEFAULT_REGION'),
-    accessKeyId: variable('AWS_ACCESS_KEY_ID'),
-    secretAccessKey: variable('AWS_SECRET_ACCESS_KEY'),
-  }
-  const opening = {
-    path,
-    key: file && readText(io, file),
-    login: isBucket ? login : undefined,
-    plain: session.has('plain'),
-    isNew: session.has('new'),
-    writes,
-  }
-  const ifSlow = `${path} has not answered yet`
-  const { value: opened } = await session.ask('backup.open', opening, session.timeoutMs, ifSlow)
-  if (opened.isFresh)
-    io.err(
-      `The backups in ${path} are encrypted with this key:\n\n  ${opened.key}\n\nKeep it outside the mesh and apart from the backups. Without it they cannot be restored.\n`,
-    )
-  return opened
-}
-
 async function inRepository(
   session: Session,
   method: 'backup.drill' | 'backup.prune' | 'backup.verify',
   params: object,
 ): Promise<number> {
   const path = placeOf(session, session.word('place'))
-  await open(session, path, false)
+  await openRepository(session, path, false)
   if (method === 'backup.prune') await checkSiteIsHeeded(session, path)
   return runJob(session, method, { path, name: session.words['vm'], ...params })
 }
@@ -275,7 +228,7 @@ async function backUp(session: Session): Promise<number> {
     return setRule(session, path, every ? { every, at, keep, drill, check } : undefined)
   // The VM is looked up first, so that a mistyped name does not leave a new repository behind.
   await (choice === undefined ? withDisks(session, name) : session.get('point.show', { name, ...choice }))
-  await open(session, path, true)
+  await openRepository(session, path, true)
   return runJob(session, 'backup.create', { path, name, ...choice, ...unfrozen })
 }
 
@@ -300,7 +253,7 @@ async function setRule(
   // The rule is checked by a dry run first, so that a refused rule does not leave a new repository behind.
   const changes = terms && specChangesFor(shown, { addBackup: { to, via: vm.host, ...terms } })
   if (changes) await session.get('vm.set', { name, changes, dryRun: true })
-  const addBackup = terms && { to, via: (await open(session, to, true)).via, ...terms }
+  const addBackup = terms && { to, via: (await openRepository(session, to, true)).via, ...terms }
   const { backups = [] } = await changeRule(session, name, addBackup ? { addBackup } : { removeBackup: to })
   const rules = backups.map((rule) => ({ vm: vm.name, ...rule }))
   await session.showItem('backup-rule', rules)
@@ -310,11 +263,42 @@ async function setRule(
 
 async function list(session: Session): Promise<number> {
   const path = placeOf(session, session.word('place'))
-  await open(session, path, false)
+  await openRepository(session, path, false)
   return showOrWatch(session, 'backup', async () => {
     const { asOf, value } = await session.ask('backup.list', { path, name: session.words['vm'] })
     return { asOf, value: value.backups, warnings: value.unreadable.map((name) => `${name} is damaged`) }
   })
+}
+
+/** Lists the backups in every repository that the peer knows. One that cannot be read makes the answer partial. */
+async function listKnown(session: Session): Promise<number> {
+  if (session.has('plain') || (session.text('keyFile') ?? session.text('endpoint')) !== undefined)
+    usage('--key-file, --plain and --endpoint are for one repository', 'godwit backup list PLACE')
+  let isPartial = false
+  const exit = await showOrWatch(session, 'known-backup', async () => {
+    const {
+      asOf,
+      value: { places },
+    } = await session.ask('backup.places', {})
+    const value: object[] = []
+    const warnings: string[] = []
+    if (places.length === 0)
+      warnings.push(
+        'this peer has used no repository yet: name one, or make a backup with godwit vm backup VM --to FOLDER',
+      )
+    for (const path of places) {
+      try {
+        const { backups, unreadable } = await session.get('backup.list', { path })
+        for (const backup of backups) value.push({ ...backup, repository: path })
+        for (const name of unreadable) warnings.push(`${name} in ${path} is damaged`)
+      } catch (error) {
+        isPartial = true
+        warnings.push(`${path} is not listed: ${envelopeOf(error, '').message}`)
+      }
+    }
+    return { asOf, value, warnings }
+  })
+  return exit === 0 && isPartial ? PARTIAL : exit
 }
 
 async function restoreBackup(session: Session): Promise<number> {
@@ -333,7 +317,7 @@ async function restoreBackup(session: Session): Promise<number> {
   if (!isAll && session.text('site') !== undefined) usage('--site needs --all; name one VM as site/name')
   if (terms.as !== undefined && terms.to !== undefined)
     usage('--as makes its copy at this site, and takes no --to')
-  await open(session, path, false)
+  await openRepository(session, path, false)
   if (isAll) return restoreAll(session, path, terms)
   await checkSiteIsHeeded(session, path)
   const order = { path, name: session.word('vm'), ...terms }

@@ -1,47 +1,108 @@
-/** `godwit vm files`: lists a directory of a recovery point, or streams one of its files. */
-import { resolve } from 'node:path'
+/** `godwit vm files`: lists a folder of a recovery point or a backup, or copies a file or a folder out of it. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, statSync } from 'node:fs'
+import { chmod, mkdir, mkdtempDisposable, rename } from 'node:fs/promises'
+import { dirname, join, posix, resolve } from 'node:path'
 import { PassThrough, type Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { fileFailure, writeWhole } from '../../../storage/files/system/durable.ts'
 import type { Choice } from '../../rpc/operations/points.ts'
-import { INTERRUPTED, usage } from '../failures.ts'
+import { openRepository, placeOf } from '../commands/backup-access.ts'
+import { causeOfError, INTERRUPTED, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { localTime } from '../input/times.ts'
+import { follow } from '../waits/job.ts'
 import { askForTicket, lostPeer, type Ticket, visit } from './visit.ts'
 
 /** The largest directory listing, about a million files. A listing is held in memory to be sorted. */
 const LIST_BYTES_MAX = 256 * 1024 ** 2
 
-export async function runFiles(session: Session, choice: Choice | undefined): Promise<number> {
+/** Asks for a ticket with which the chosen recovery point or backup is read once. */
+type Source = (action: string, path: string) => Promise<Ticket>
+
+/** @param from The repository, if a backup is to be read. */
+export async function runFiles(
+  session: Session,
+  choice: Choice | undefined,
+  from: string | undefined,
+): Promise<number> {
   const action = session.word('action')
   const to = session.text('to')
   const path = session.words['guest-path'] ?? '/'
-  if (action !== 'ls' && action !== 'get') usage(`${action} is neither ls nor get`)
+  if (!['ls', 'get', 'tar'].includes(action)) usage(`${action} is none of ls, get and tar`)
   if (!path.startsWith('/'))
     usage(`a path in the guest begins with /, as in /etc/hosts; for Windows, / is C:\\`)
   if (action === 'get' && session.words['guest-path'] === undefined) usage('say which file to get')
-  if (action === 'ls' && to !== undefined) usage('--to is for get')
-  if (action === 'get' && to === undefined && !session.isText)
-    usage('get prints the file as it is; with --to it prints a result')
-  const { at, id: point, snapshot } = await session.get('point.show', { name: session.word('vm'), ...choice })
-  session.note(`reading ${snapshot || 'the point'} of ${localTime(at)}`)
-  const ticket = await askForTicket(session, 'vm.files', {
-    point,
-    action,
-    path,
-    filesystem: session.text('filesystem'),
-  })
+  if (action === 'ls' && to !== undefined) usage('--to is for get and tar')
+  if (action !== 'ls' && to === undefined && !session.isText)
+    usage(`${action} prints the file as it is; with --to it prints a result`)
+  if (action === 'tar' && to === undefined && session.io.stdoutTty)
+    usage('name a file for the archive with --to')
+  const name = posix.basename(posix.normalize(path)) || 'root'
+  const target = to === undefined ? undefined : targetOf(session, to, action === 'tar' ? `${name}.tar` : name)
+  const source = await (from === undefined ? openPoint(session, choice) : openBackup(session, choice, from))
+  if (typeof source === 'number') return source
   try {
-    await receive(session, ticket, (content) => {
+    await receive(session, await source(action, path), (content) => {
       if (action === 'ls') return showList(session, content)
-      return to === undefined ? print(session, content) : save(session, content, resolve(session.io.cwd, to))
+      return target === undefined ? print(session, content) : save(session, content, target)
+    }).catch(async (error: unknown) => {
+      if (target === undefined || causeOfError(error).code !== 'is-folder') throw error
+      if (existsSync(target))
+        usage(`${target} exists, and a folder replaces nothing: choose another name with --to`)
+      await receive(session, await source('tar', path), (archive) => unpack(session, archive, target))
     })
     return 0
   } catch (error) {
     if (failureOf(error).code === 'CANCELLED') return INTERRUPTED
     throw error
   }
+}
+
+/** Returns the path to write. As with cp, an existing folder gets an entry with the given name. */
+function targetOf({ io }: Session, to: string, name: string): string {
+  const typed = resolve(io.cwd, to)
+  const path = isFolder(typed) ? join(typed, name) : typed
+  if (isFolder(path)) usage(`the folder ${path} exists, and is not replaced: choose another name with --to`)
+  return isFolder(dirname(path)) ? path : usage(`there is no folder ${dirname(path)}`)
+}
+
+const isFolder = (path: string): boolean => existsSync(path) && statSync(path).isDirectory()
+
+async function openPoint(session: Session, choice: Choice | undefined): Promise<Source> {
+  const name = session.word('vm')
+  const {
+    at,
+    id: point,
+    snapshot,
+  } = await session.get('point.show', { name, ...choice }).catch((error: unknown) => {
+    if (session.isText && ['NOT_FOUND', 'NO_POINT'].includes(failureOf(error).code))
+      session.note('to read a backup, add --from with a repository that godwit backup list shows')
+    throw error
+  })
+  session.note(`reading ${snapshot || 'the point'} of ${localTime(at)}`)
+  const filesystem = session.text('filesystem')
+  return (action, path) => askForTicket(session, 'vm.files', { point, action, path, filesystem })
+}
+
+/** Has the peer read a backup into its store. Returns an exit status if that was interrupted. */
+async function openBackup(
+  session: Session,
+  choice: Choice | undefined,
+  from: string,
+): Promise<Source | number> {
+  const path = placeOf(session, from)
+  await openRepository(session, path, false)
+  const { job } = await session.get('backup.load', { path, name: session.word('vm'), ...choice })
+  const end = await follow(session, job, { needsCommand: true })
+  if ('exit' in end) return end.exit
+  const { of: name, point, time = '' } = end.job.result
+  session.note(`reading the backup of ${localTime(time)}`)
+  const filesystem = session.text('filesystem')
+  return (action, file) =>
+    askForTicket(session, 'backup.files', { path, name, point, action, file, filesystem })
 }
 
 /**
@@ -114,5 +175,28 @@ async function save(session: Session, content: Readable, path: string): Promise<
   ).catch((error: unknown) => {
     throw error instanceof GodwitError ? error : new GodwitError(fileFailure(error, path))
   })
+  await session.showItem('saved-file', { path, bytes })
+}
+
+/**
+ * Unpacks an archive as a new folder, which appears whole or not at all. The guest's owners and setuid bits are dropped,
+ * and only this user may enter the folder, because a guest may have left secrets or device files in it.
+ */
+async function unpack(session: Session, archive: Readable, path: string): Promise<void> {
+  await using work = await mkdtempDisposable(join(dirname(path), '.godwit-files-'))
+  const into = join(work.path, 'files')
+  await mkdir(into)
+  const words = ['-xf', '-', '--ignore-zeros', '--no-same-owner', '--no-same-permissions', '-C', into]
+  const tar = spawn('tar', words, { stdio: ['pipe', 'ignore', 'pipe'] })
+  let said = ''
+  let bytes = 0
+  tar.stderr.on('data', (part: Buffer) => (said = (said + String(part)).slice(0, 500)))
+  archive.on('data', (part: Buffer) => (bytes += part.length))
+  const [sent] = await Promise.allSettled([pipeline(archive, tar.stdin), once(tar, 'close')])
+  if (sent.status === 'rejected' && sent.reason instanceof GodwitError) throw sent.reason
+  if (sent.status === 'rejected' || tar.exitCode !== 0)
+    throw new GodwitError({ code: 'IO', path, why: said.split('\n')[0] || 'tar has failed' })
+  await chmod(into, 0o700)
+  await rename(into, path)
   await session.showItem('saved-file', { path, bytes })
 }

@@ -43,7 +43,7 @@ export const mayReturn = (code: string, lostMs: number, nowMs: number): boolean 
   PASSING.has(code) || (code === 'NOT_FOUND' && nowMs < lostMs + UNKNOWN_MS_MAX)
 
 export function askForTicket<
-  M extends 'vm.console' | 'vm.screen' | 'vm.exec' | 'vm.cp' | 'vm.files' | 'vm.forward',
+  M extends 'vm.console' | 'vm.screen' | 'vm.exec' | 'vm.cp' | 'vm.files' | 'vm.forward' | 'backup.files',
 >(session: Session, method: M, params: object): Promise<Answer<M>> {
   const { SUDO_USER, USER } = session.io.env
   const by = (SUDO_USER || USER || '').slice(0, 64)

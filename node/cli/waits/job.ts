@@ -146,9 +146,13 @@ export function summary(job: JobView, isBrief = false): string {
   for (const [name, text] of Object.entries(result).filter((entry) => !isBrief || isTelling(entry)))
     if (name.endsWith('Bytes'))
       lines.push(`  ${name.slice(0, -'Bytes'.length).padEnd(14)}${humanBytes(Number(text))}`)
-    else if (!ids.includes(name)) lines.push(`  ${(LABELS[name] ?? name).padEnd(14)}${text}`)
+    else if (!ids.includes(name))
+      lines.push(`  ${(LABELS[name] ?? (isBrief ? inWords(name) : name)).padEnd(14)}${text}`)
   return clean(`${(isBrief ? [...lines, headline] : [headline, ...lines]).join('\n')}\n`)
 }
+
+/** Turns a key of a job's result into words: `restoreJob` becomes `restore job`, and `vmSite` becomes `site`. */
+const inWords = (key: string): string => key.replaceAll(/[A-Z]/g, ' $&').toLowerCase().replace(/^vm /, '')
 
 /** Matches the id of an image, a VM or a peer. People use their names. */
 const LONG_ID = /^([0-9a-f]{64}|[0-9a-z]{8}-[0-9A-Z]{26}|12D3Koo\w+)$/

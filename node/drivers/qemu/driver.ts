@@ -13,6 +13,7 @@ import { openGuestAccess } from './guest-access.ts'
 import { openGuestTransfer } from './guest-transfer.ts'
 import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'
 import type { DiskFile } from './machine.ts'
+import { whyNoGuestfish } from './guestfish.ts'
 import { openPointFiles } from './point-files.ts'
 import { expectMemory } from './saved-memory.ts'
 import { openCopies } from './pairing/copies.ts'
@@ -100,6 +101,7 @@ export async function openQemu(
       pairing: { links: { ...openLinks(guests, fences), fence: fences.fence }, copies },
       console: access,
       files: openPointFiles(stores, () => guests.accelerator),
+      whyNoFiles: whyNoGuestfish,
       health: access,
       abilities: () => ({
         ...hostAbilities(guests.host.platform()?.cpu.features),

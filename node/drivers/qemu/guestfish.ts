@@ -3,7 +3,8 @@
  * that fails, unless that command begins with `-`.
  */
 import { randomUUID } from 'node:crypto'
-import { GodwitError } from '../../../protocols/errors.ts'
+import { type Failure, GodwitError } from '../../../protocols/errors.ts'
+import { refuseIf } from '../../../protocols/outcome.ts'
 import { programsOf, spawnTool } from '../common/tools.ts'
 import { turns, within } from '../common/waits.ts'
 
@@ -18,6 +19,9 @@ const COMMAND_MS = 600_000
 const ANSWER_BYTES_MAX = 64 * 1024 ** 2
 
 export const hasGuestfish = (): boolean => programsOf(GUESTFISH.tool).length > 0
+
+export const whyNoGuestfish = (): Failure | undefined =>
+  hasGuestfish() ? undefined : { code: 'TOOL_MISSING', ...GUESTFISH }
 
 /**
  * Quotes one argument for guestfish. Each byte is hex-escaped, so no name can be read as a command, an option or a
@@ -39,7 +43,7 @@ export class Guestfish {
    * @throws GodwitError TOOL_MISSING
    */
   constructor(signal: AbortSignal) {
-    if (!hasGuestfish()) throw new GodwitError({ code: 'TOOL_MISSING', ...GUESTFISH })
+    refuseIf(whyNoGuestfish())
     this.#process = spawnTool(GUESTFISH.tool, ['--no-progress-bars', '--no-sync'], { signal, cwd: '/' })
     const { child } = this.#process
     this.#output = child.stdout[Symbol.asyncIterator]()
@@ -105,7 +109,7 @@ export class Guestfish {
   }
 
   async #fail(): Promise<never> {
-    const errors = (await this.#process.stderr).split('\n').filter((line) => line.includes('error'))
+    const errors = (await this.#process.stderr).split('\n').filter((line) => line.includes('error:'))
     throw failure(errors.at(-1)?.replace('libguestfs: error: ', '').slice(0, 300) ?? 'it has ended')
   }
 }

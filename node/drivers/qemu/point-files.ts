@@ -96,7 +96,7 @@ async function read(
     }
     await fish.run('run')
     await mount(fish, order)
-    await (order.action === 'ls' ? list : get)(fish, order, write)
+    await { ls: list, get, tar }[order.action](fish, order, write)
   } catch (error) {
     throw stopping.signal.aborted ? stopping.signal.reason : error
   } finally {
@@ -145,9 +145,22 @@ async function get(fish: Guestfish, order: FilesOrder, write: Write): Promise<vo
   const path = quoted(order.path)
   if (!(await fish.holds(`is-file ${path} followsymlinks:true`))) {
     if (!(await fish.holds(`exists ${path}`))) throw missing(order)
-    throw refused(`${order.path} is not a regular file; ls lists a directory`)
+    if (!(await fish.holds(`is-dir ${path} followsymlinks:true`)))
+      throw refused(`${order.path} is neither a regular file nor a folder`)
+    const why = `${order.path} is a folder: get needs --to for it, and ls lists it`
+    throw new GodwitError({ code: 'USAGE', why, cause: { code: 'is-folder' } })
   }
   await fish.last(`download ${path} -`, write)
+}
+
+async function tar(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {
+  const path = quoted(order.path)
+  if (!(await fish.holds(`exists ${path}`))) throw missing(order)
+  if (!(await fish.holds(`is-dir ${path} followsymlinks:true`)))
+    throw refused(`${order.path} is not a folder; get reads a file`)
+  // Links are resolved first, because tar-out would follow an absolute link out of the guest's file systems.
+  const folder = (await fish.bytes(`realpath ${path}`)).subarray(0, -1)
+  await fish.last(`tar-out ${quoted(folder)} - numericowner:true`, write)
 }
 
 async function list(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {

@@ -6,6 +6,7 @@
 import type { Feature } from '../../toolkit/feature.ts'
 import { BACKUP_CREATION } from './create.ts'
 import { BACKUP_DRILL } from './drill.ts'
+import { BACKUP_FILES } from './files.ts'
 import { BACKUP_RESTORE, resumeRestore } from './restore.ts'
 import { BACKUP_REVIVAL } from './revival.ts'
 import { BACKUP_REQUESTS, BACKUP_SCHEDULE, SCHEDULED_BACKUPS } from './schedule.ts'
@@ -16,6 +17,7 @@ export const FEATURE = {
   handlers: {
     ...BACKUP_CREATION,
     ...BACKUP_DRILL,
+    ...BACKUP_FILES,
     ...BACKUP_RESTORE,
     ...BACKUP_REVIVAL,
     ...BACKUP_SCHEDULE,

@@ -2,7 +2,7 @@
 import { misdated } from '../../../protocols/dates.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import type { Backup, Listing, Named } from '../../../storage/backup/backups.ts'
-import type { Routine } from '../../base/routine.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { BackupView } from '../../rpc/operations/backups.ts'
@@ -25,6 +25,10 @@ export const BACKUP_UPKEEP = {
     const { isFresh, key = '' } = yield* repositoryAt(context, path).open(opening)
     if (opening.writes) context.backupTurns.retry(path)
     return { key, isFresh, via: `${siteName}/${peerName}` }
+  },
+
+  *'backup.places'({ ports: { backups } }) {
+    return { places: backups === undefined ? [] : yield* waitFor<string[]>((done) => backups.places(done)) }
   },
 
   *'backup.list'(context, { params: { name, path } }) {

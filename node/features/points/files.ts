@@ -2,7 +2,7 @@
  * Handles `vm files`. A holder of the recovery point issues a ticket, and sends the listing or the file through the
  * channel that the client opens with that ticket (node/drivers/guest-access/).
  */
-import { type Done, refuse } from '../../../protocols/outcome.ts'
+import { type Done, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import type { Reading } from '../../drivers/point-files.ts'
@@ -18,22 +18,28 @@ export const POINT_FILES = {
     const heldHere = (vm: string, id?: string): Point | undefined =>
       context.points.holdings.of(vm).find(({ point }) => point.id === id)?.point
     const passed = heldHere(params.name, params.point)
-    if (passed !== undefined) return admit(context, params, passed)
+    if (passed !== undefined) return ticketForFiles(context, params, passed)
     const found = yield* findPoint(context, params.name, params)
     const { id, name, vm } = found
     const point = heldHere(vm, id)
-    if (point !== undefined) return admit(context, params, point)
+    if (point !== undefined) return ticketForFiles(context, params, point)
     const [holder] = otherHolders(context, found)
     if (holder === undefined) refuse({ code: 'NO_POINT', vm: name, which: `named ${id}` })
     return yield* passTo(context, holder, withParams(call, { name: vm, point: id }), SETTLE_MS)
   },
 } satisfies Handlers
 
-function admit(context: Context, params: Params<'vm.files'>, point: Point): Answer<'vm.files'> {
+/** Issues the ticket for reading files of a recovery point whose disks are in this peer's store. */
+export function ticketForFiles(
+  context: Context,
+  params: Params<'vm.files'>,
+  point: Point,
+): Answer<'vm.files'> {
   const { action, by, filesystem, path } = params
   const { name, vm } = point
   const { files } = context.ports.drivers.namedIn(point)
   if (files === undefined) refuse({ code: 'UNSUPPORTED', what: 'reading files with the driver of this VM' })
+  refuseIf(context.ports.drivers.main.whyNoFiles?.())
   const read = (take: (bytes: Uint8Array) => boolean, end: Done<void>): Reading => {
     let reading: Reading | undefined
     let isCancelled = false

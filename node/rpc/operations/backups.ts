@@ -8,8 +8,9 @@ import { point } from '../../../protocols/points.ts'
 import { backupPlace } from '../../vm/spec-backups.ts'
 import { backupRule, drillCheck, keepRule } from '../../vm/spec-protection.ts'
 import { CHOICE, shaped } from './points.ts'
-import { flag, type Rows, startsJob, typedName, VM_ID } from './row.ts'
+import { flag, nothing, type Rows, startsJob, typedName, VM_ID } from './row.ts'
 import { causeView } from '../cause-view.ts'
+import { fileAction, guestPath, ticket, visit } from './vm-access.ts'
 
 const backupView = z.object({
   id: z.string().describe('of the recovery point'),
@@ -78,6 +79,14 @@ export const BACKUPS = {
     secret: true,
     reaches: 'files',
   },
+  /** Lists the repositories that this peer has opened. */
+  'backup.places': {
+    params: nothing,
+    answer: z.object({ places: z.array(z.string()) }),
+    kind: 'backup-places',
+    changes: false,
+    reaches: 'files',
+  },
   'backup.list': {
     params: ofVms,
     answer: z.object({
@@ -94,6 +103,22 @@ export const BACKUPS = {
   'backup.restore': { params: restoreOrder, ...onFiles },
   /** Works like `backup.restore`, but its job also reverts an existing VM to the restored point. */
   'backup.recover': { params: restoreOrder, ...onFiles },
+  /** Reads a backup into this peer's store, so that `backup.files` can open it during the next hour. */
+  'backup.load': { params: ofVm, ...onFiles },
+  /** Works like `vm.files` on a backup that `backup.load` has read. `file` is the path in the guest. */
+  'backup.files': {
+    params: visit.extend({
+      path: backupPlace,
+      point: typedName,
+      action: fileAction,
+      file: guestPath,
+      filesystem: typedName.optional(),
+    }),
+    answer: ticket,
+    kind: 'guest-ticket',
+    changes: true,
+    reaches: 'guest',
+  },
   'backup.verify': { params: ofVms, ...onFiles },
   /** Deletes backups. With neither `keep` nor `point`, it only frees unused space. */
   'backup.prune': {

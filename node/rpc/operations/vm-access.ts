@@ -4,9 +4,9 @@ import type { Channel } from '../../../protocols/transport.ts'
 import { flag, named, nothing, onVm, type Rows, typedName } from './row.ts'
 
 /** The shared parameters of access to a guest. `by` is the operator's name as it is shown to other operators. */
-const visit = named.extend({ by: z.string().max(64).default('') })
+export const visit = named.extend({ by: z.string().max(64).default('') })
 /** The ticket with which `guest.connect` opens the channel to the VM's host. */
-const ticket = z.object({
+export const ticket = z.object({
   peer: z.string(),
   host: z.string(),
   vm: z.string(),
@@ -14,6 +14,12 @@ const ticket = z.object({
   mayBeBooting: z.boolean().optional().describe('the guest was started in the last few minutes'),
 })
 const sidecar = z.string().max(32).optional()
+export const fileAction = z.enum(['ls', 'get', 'tar'])
+/** A NUL character is refused, because it would end the path early. */
+export const guestPath = z
+  .string()
+  .max(4_096)
+  .regex(/^\/[^\0]*$/)
 const entersGuest = {
   answer: ticket,
   kind: 'guest-ticket',
@@ -83,12 +89,8 @@ export const VM_ACCESS = {
   'vm.files': {
     params: visit.extend({
       point: typedName.optional(),
-      action: z.enum(['ls', 'get']),
-      // A NUL character is refused, because it would end the path early.
-      path: z
-        .string()
-        .max(4_096)
-        .regex(/^\/[^\0]*$/),
+      action: fileAction,
+      path: guestPath,
       filesystem: typedName.optional(),
     }),
     ...entersGuest,

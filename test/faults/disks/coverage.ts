@@ -67,6 +67,8 @@ export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
     'image.publish',
     'image.unpublish',
     'vm.files',
+    'backup.load',
+    'backup.files',
   ],
   'It is `vm.create` with UEFI variables, and the guest of the lab boots by BIOS. The step `import` has the same disks.':
     ['vm.import'],

@@ -1,5 +1,6 @@
 /** `vm exec` and `vm console` against a guest of our own making, through the real control socket. */
-import { readdir, readFile } from 'node:fs/promises'
+import { execFileSync } from 'node:child_process'
+import { mkdir, readdir, readFile, stat, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test from 'ava'
 import { runCli } from '../../../node/cli/program.ts'
@@ -94,6 +95,57 @@ test('vm files get writes a file that is longer than the window, and none that w
   t.is(await get('cut'), 1)
   t.regex(io.stderr, /a damaged block/)
   t.deepEqual(await readdir(folder), ['whole'])
+})
+
+test('vm files get unpacks a folder whole or not at all, and replaces nothing', async (t) => {
+  const source = await folderOf(t)
+  const folder = await folderOf(t)
+  await writeFile(join(source, 'a.conf'), 'listen 80')
+  const archive = execFileSync('tar', ['-cf', '-', '-C', source, '.'])
+  const bye = (failure: Failure) => ({ kind: 'bye', failure: encodeFailure(failure) }) as const
+  let visits = 0
+  const holder = guest((stream) => {
+    setImmediate(() => {
+      if (++visits % 2 === 1)
+        return stream.end(bye({ code: 'USAGE', why: 'a folder', cause: { code: 'is-folder' } }))
+      stream.write(archive)
+      stream.end(visits === 2 ? bye({ code: 'FILES_UNREADABLE', why: 'cut' }) : { kind: 'exit', code: 0 })
+    })
+    return { data() {} }
+  })
+  const point = { id: 'P', at: '2026-01-01T00:00:00Z', snapshot: '' }
+  const peer = await served({ ...holder, 'vm.files': TICKET, 'point.show': point })
+  t.teardown(() => peer.end())
+  const io = fakeIo()
+  const words = ['--socket', peer.socket, 'vm', 'files', 'web', 'get', '/etc/nginx/', '--to', folder]
+  t.is(await runCli(words, io), 1, io.stderr)
+  t.deepEqual(await readdir(folder), [])
+  t.is(await runCli(words, io), 0, io.stderr)
+  t.is(await readFile(join(folder, 'nginx/a.conf'), 'utf8'), 'listen 80')
+  t.is((await stat(join(folder, 'nginx'))).mode & 0o777, 0o700)
+  t.is(await runCli(words, io), 2, io.stderr)
+})
+
+test('vm cp sends what a link leads to under the name of the link', async (t) => {
+  const folder = await folderOf(t)
+  await mkdir(join(folder, 'v3'))
+  await symlink('other', join(folder, 'v3/inner'))
+  await symlink('v3', join(folder, 'a,b&c'))
+  const parts: Buffer[] = []
+  const container = guest((stream) => {
+    setImmediate(() => stream.control({ kind: 'connected' }))
+    return {
+      data: (part) => void parts.push(Buffer.from(part)),
+      ended: () => stream.end({ kind: 'exit', code: 0 }),
+    }
+  })
+  const peer = await served({ ...container, 'vm.cp': TICKET })
+  t.teardown(() => peer.end())
+  t.is(await runCli(['--socket', peer.socket, 'vm', 'cp', join(folder, 'a,b&c'), 'app:/tmp/'], fakeIo()), 0)
+  t.regex(
+    String(execFileSync('tar', ['-tvf', '-'], { input: Buffer.concat(parts) })),
+    / a,b&c\/inner -> other\n/,
+  )
 })
 
 test('a guest without an agent is a failure with a next step', async (t) => {

@@ -152,6 +152,7 @@ export const ADVICE: AdviceTable = {
   'spec-outdated': GENERAL,
   'spec-busy': GENERAL,
   'bad-disk': GENERAL,
+  'is-folder': GENERAL,
   'copy-timeout': GENERAL,
   'site-unreachable': GENERAL,
 }

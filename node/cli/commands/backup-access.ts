@@ -1,0 +1,69 @@
+/** Names and opens the backup repository of a command. */
+import { resolve } from 'node:path'
+import type { Answer } from '../../rpc/operations.ts'
+import type { ArgumentRow, OptionRow } from '../command.ts'
+import { usage } from '../failures.ts'
+import { readText } from '../input/text-input.ts'
+import type { Session } from '../session.ts'
+
+export const WHERE = 'a folder on the host of the peer, or s3://bucket/path'
+export const PLACE: ArgumentRow = { name: 'place', summary: WHERE, file: 'host' }
+export const SAVED_VM: ArgumentRow = { name: 'vm', summary: 'name, site/name or id that the VM had' }
+
+/** The options for accessing a backup repository. The peer remembers them for later commands. */
+export const ACCESS: readonly OptionRow[] = [
+  { flags: '--key-file <file>', summary: 'file with the key; needed once on each peer', file: 'read' },
+  { flags: '--plain', summary: 'the backups are not encrypted' },
+  { flags: '--endpoint <url>', summary: 'server of the bucket, unless it is at AWS (AWS_ENDPOINT_URL)' },
+]
+
+/**
+ * Returns the absolute path or the URL of a backup repository. Any URL is passed on, and the peer refuses all schemes
+ * but s3://.
+ */
+export function placeOf({ io }: Session, typed: string): string {
+  // An empty argument is refused, because an unset shell variable would otherwise select the current folder.
+  if (typed.trim() === '') usage('the place of the backups is empty: name a folder, or s3://bucket/path')
+  return /^\w+:\/\//.test(typed) ? typed.replace(/^s3/i, 's3').replace(/\/+$/, '') : resolve(io.cwd, typed)
+}
+
+/** Sends the peer the key and the credentials for a repository, and opens it. A new key is printed even with --quiet. */
+export async function openRepository(
+  session: Session,
+  path: string,
+  writes: boolean,
+): Promise<Answer<'backup.open'>> {
+  const { io } = session
+  const variable = (...names: string[]): string | undefined =>
+    names.map((name) => io.env[name]?.trim()).find(Boolean)
+  const file = session.text('keyFile')
+  const isBucket = path.startsWith('s3://')
+  if (file !== undefined && session.has('plain')) usage('--plain takes no key')
+  if (!isBucket && session.text('endpoint') !== undefined)
+    usage('--endpoint is for a place such as s3://bucket/path')
+  if (isBucket && variable('AWS_SESSION_TOKEN') !== undefined)
+    usage(
+      'AWS_SESSION_TOKEN is set, and a peer cannot renew temporary credentials: use an access key without one',
+    )
+  const login = {
+    endpoint: session.text('endpoint') ?? variable('AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'),
+    region: variable('AWS_REGION', 'AWS_DEFAULT_REGION'),
+    accessKeyId: variable('AWS_ACCESS_KEY_ID'),
+    secretAccessKey: variable('AWS_SECRET_ACCESS_KEY'),
+  }
+  const opening = {
+    path,
+    key: file && readText(io, file),
+    login: isBucket ? login : undefined,
+    plain: session.has('plain'),
+    isNew: session.has('new'),
+    writes,
+  }
+  const ifSlow = `${path} has not answered yet`
+  const { value: opened } = await session.ask('backup.open', opening, session.timeoutMs, ifSlow)
+  if (opened.isFresh)
+    io.err(
+      `The backups in ${path} are encrypted with this key:\n\n  ${opened.key}\n\nKeep it outside the mesh and apart from the backups. Without it they cannot be restored.\n`,
+    )
+  return opened
+}

@@ -1,0 +1,42 @@
+/** Reads the files in which a peer remembers its backup repositories. place.ts writes them. */
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { GodwitError } from '../../protocols/errors.ts'
+import type { Login } from './backups.ts'
+
+export type Known = {
+  readonly place: string
+  /** The encryption keys, newest first. There are several if disks are rotated at one mount point. */
+  readonly keys: readonly string[]
+  readonly login?: Login | undefined
+  /** Whether an operator has allowed unencrypted backups at this location. */
+  readonly plain: boolean
+  /** Whether this peer has ever opened a repository at this location. */
+  readonly isUsed: boolean
+}
+
+export async function readKnown(path: string): Promise<Known | undefined> {
+  try {
+    return JSON.parse(await readFile(path, 'utf8')) as Known
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    // A syntax error is replaced, because the message of JSON.parse would quote the secrets.
+    throw error instanceof SyntaxError
+      ? new GodwitError({ code: 'DATA_CORRUPT', what: path, why: 'it is not JSON' })
+      : error
+  }
+}
+
+/** Returns the locations at which this peer has opened a repository, in alphabetical order. */
+export async function usedPlaces(folder: string): Promise<string[]> {
+  const names = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return []
+    throw error
+  })
+  const places: string[] = []
+  for (const name of names.filter((each) => each.endsWith('.json'))) {
+    const known = await readKnown(join(folder, name))
+    if (known?.isUsed === true) places.push(known.place)
+  }
+  return places.toSorted()
+}
