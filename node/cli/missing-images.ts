@@ -97,6 +97,6 @@ async function pull(session: Session, name: string, plan: Answer<'image.plan'>):
     begun: { kind: 'image-pull' },
   })
   if ('exit' in end) return end.exit
-  session.note(summary(end.job).trimEnd())
+  session.note(summary(end.job, session.output.isBrief).trimEnd())
   return 0
 }

@@ -181,7 +181,7 @@ async function drain(session: Session): Promise<number> {
     session.conclude(
       exit === 0
         ? `${name} is drained and has no VMs; after the maintenance: ${again} --undo --move-back`
-        : `${name} is drained, but not all its VMs have left; to choose where they go: ${again} --move-vms --to SITE`,
+        : `${name} is drained, but not all its VMs have left. Repeat the command; if its site has no room, add --to SITE`,
     )
     return exit
   }

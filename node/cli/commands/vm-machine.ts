@@ -196,7 +196,7 @@ export async function sendChanges(
   else if (dryRun) session.note(`${name} would be changed`)
   else if (isOn && atNextStart.length > 0)
     session.note(
-      `${name} gets its new ${atNextStart.join(', ')} with \`godwit vm restart ${name}\`; a reboot inside the guest is not enough`,
+      `${name} gets its new ${atNextStart.join(', ').replaceAll('MiB', '')} with \`godwit vm restart ${name}\`; a reboot inside the guest is not enough`,
     )
   if (
     atNextStart.includes('nics') &&

@@ -79,6 +79,10 @@ const REMOVED = instead<Answer<'peer.remove'>>(({ peer }) => `${peer} was remove
 const RECOVERED = instead<Begun>(
   ({ group, peer }) => `${group} was recovered, with ${peer} as its only voter`,
 )
+/** A listing has no path, and is printed as it is. */
+const FILE_SAVED = instead<{ path?: string; bytes: number }>(
+  ({ bytes, path }) => path && `saved ${humanBytes(bytes)} as ${path}`,
+)
 const RIGHTS: Ending = { otherwise: 'the sites have the rights above' }
 const POLICY: Ending = { otherwise: 'the policy is in force' }
 
@@ -154,9 +158,8 @@ export const ENDINGS: Readonly<Record<string, Ending>> = {
   'vm cp': instead<{ path: string; bytes: number }>(
     ({ bytes, path }) => `copied ${humanBytes(bytes)} to ${path}`,
   ),
-  'vm files': instead<{ path?: string; bytes: number }>(
-    ({ bytes, path }) => path && `saved ${humanBytes(bytes)} as ${path}`,
-  ),
+  'vm files': FILE_SAVED,
+  'backup files': FILE_SAVED,
   'vm snapshot create': OWN,
   'vm snapshot restore': OWN,
   'vm snapshot delete': instead(

@@ -30,7 +30,7 @@ test('every command that changes something has an ending', (t) => {
   const changing = COMMANDS.map(({ name }) => name).filter(
     (name) => !/^sim | (list|show)$/.test(name) && !WITHOUT_ENDING.includes(name),
   )
-  t.deepEqual(Object.keys(ENDINGS).toSorted(), changing.toSorted())
+  t.deepEqual([...new Set(changing).symmetricDifference(new Set(Object.keys(ENDINGS)))], [])
 })
 
 test('no command shows an empty or internal field, and none that changes something ends with a field', async (t) => {
@@ -61,6 +61,10 @@ test('the last line says what has happened, and no more', async (t) => {
   for (const [line, last] of Object.entries(rows)) t.is((await screenOf(line)).split('\n').at(-1), last)
   t.is(await screenOf('vm delete web db --yes'), 'web was deleted\ndb was deleted')
   t.notRegex(await screenOf('vm delete web db --dry-run'), /was deleted/)
+  t.regex(
+    await screenOf('peer drain crane --move-vms', { 'vm.list': [] }),
+    /has no VMs; .* --undo --move-back$/,
+  )
   const unchanged = { id: vmView.id, name: 'web', state: 'running', atOnce: [], atNextStart: [] }
   t.regex(await screenOf('vm set web --cpus 2', { 'vm.set': unchanged }), /web was not changed$/)
 })

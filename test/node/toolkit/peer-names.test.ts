@@ -51,9 +51,15 @@ test('events say that a VM has arrived, and which peer has seen what happened el
     mesh
       .value<EventView[]>('bb-1', 'events', { limit: 500, level: 'info', peer: 'bb-1' })
       .filter((event) => event.code === code)
-  t.deepEqual(events('vm-arrived').map(eventText), ['web has arrived from another host'])
+  t.deepEqual(
+    events('vm-arrived').map((event) => eventText(event)),
+    ['web has arrived from another host'],
+  )
   t.like(events('peer-lost'), [{ site: 'bb', peer: 'bb-1', place: 'aa/aa-2' }])
-  t.deepEqual(events('peer-lost').map(eventText), ['aa/aa-2 does not answer, as seen by bb/bb-1'])
+  t.deepEqual(
+    events('peer-lost').map((event) => eventText(event)),
+    ['aa/aa-2 does not answer, as seen by bb/bb-1'],
+  )
 })
 
 test('a drain says which VMs a peer holds, and does not succeed in a site that cannot be asked', (t) => {
