@@ -28,9 +28,10 @@ export async function installGuestfish(host: Host): Promise<void> {
 
 /** Returns the file that stands for the catalog's Debian. */
 export async function cloudImage({ guest }: Situation, scratch: string): Promise<string> {
-  if (guest === 'debian' || guest === 'small') return LINUX[guest]()
-  const file = join(scratch, 'tiny.qcow2')
-  await writeTinyGuest(file)
+  if (guest === 'debian') return serverImage()
+  const file = join(scratch, 'cloud.qcow2')
+  if (guest === 'small') await convert(await smallImage(), file)
+  else await writeTinyGuest(file)
   return file
 }
 
@@ -43,6 +44,9 @@ export async function writeTinyGuest(file: string): Promise<void> {
     isVersatile: true,
     stepTicks: 36,
   })
-  await run([`qemu-img convert -f raw -O qcow2 '${raw}' '${file}'`])
+  await convert(raw, file)
   rmSync(raw)
 }
+
+const convert = (raw: string, file: string): Promise<string> =>
+  run([`qemu-img convert -f raw -O qcow2 '${raw}' '${file}'`], COPY_MS)

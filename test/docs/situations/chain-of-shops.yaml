@@ -12,4 +12,5 @@ commands:
       godwit vm list | grep aalst-1 || godwit vm move aalst/till --to aalst-1
   godwit vm list -c name,site,host,state:
     before: lab unplug aalst-1; lab until 'godwit vm list | grep "aalst-2 *running"'
+    eventually: true
   godwit wait aalst/till --for armed: { before: lab plug aalst-1 }

@@ -1,14 +1,16 @@
 sites: { harbour: [quay] }
 hosts: []
-guest: debian
+guest: small
 commands:
   npm run package -- amd64:
     lacks: a checkout; test/drills/packages.test.ts installs the package that this makes
   apt install ./dist/godwit_*_amd64.deb:
     lacks: apt; test/drills/packages.test.ts installs the package
-  godwit vm ssh web -- lsblk --nodeps --output NAME,SIZE,SERIAL:
-    before: lab until 'godwit vm ssh web -- test -e /dev/disk/by-id/virtio-disk1'
-  godwit vm set web --add-disk 5GiB --now:
-    # Debian's own image has no database that writes all the time.
-    before: godwit vm ssh web -- 'sudo rm /etc/systemd/system/multi-user.target.wants/{ledger,postgresql}.service; sudo systemctl stop ledger postgresql; sync'
-  godwit vm ssh web -- cat notes.txt: [{}, { exit: 127 }]
+  godwit vm ssh web -- 'echo "my only copy" > notes.txt && sync':
+    # The small guest has no cloud-init to make this user. The guide to VMs logs in to a real Debian.
+    before: |
+      lab until 'godwit vm exec web -- mkdir -p /home/debian/.ssh'
+      godwit vm exec web "echo 'debian:*:1000:1000::/home/debian:/bin/sh' >>/etc/passwd
+        echo '$(ssh-keygen -y -f ~/.config/godwit/ssh/id_ed25519)' >/home/debian/.ssh/authorized_keys
+        chown -R 1000 /home/debian; chmod 755 / /home; chmod -R go-w /home"
+  godwit vm ssh web -- 'grep disk1 /sys/block/*/serial': { eventually: true }
