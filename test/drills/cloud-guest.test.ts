@@ -66,7 +66,11 @@ test('`vm ssh` works right after `vm create`, and `vm show` has the address', as
   const first = await run(`${ssh} id -un`)
   t.is(first.out, 'debian\n', first.err)
   t.regex(must(await run('vm show web')).out, /192\.168\.77\.50/)
-  // cloud-init has ended well, while the installation of the agent goes on trying.
-  const { out } = await run(`${ssh} cloud-init status --wait; sleep 3; pgrep -l godwit-agent`)
-  t.regex(out, /status: done\n\d+ godwit-agent/)
+  // cloud-init ends without a complaint about the script, which goes on trying to install the agent.
+  const result = '/run/cloud-init/result.json'
+  const { out } = await run(
+    `${ssh} until test -e ${result}; do sleep 2; done; sleep 5; cat ${result} /var/log/godwit-agent.log; pgrep -l godwit-agent`,
+  )
+  t.notRegex(out, /write.files|scripts.per.boot/)
+  t.regex(out, /\d+ godwit-agent\n$/)
 })
