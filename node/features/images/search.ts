@@ -91,10 +91,10 @@ export function* searchImage(context: Context, typed: string): Routine<FoundImag
  * Returns an image as a request to create a VM describes it. The field `cloud` is left out, because the receiver drops
  * fields that the request does not have, and a signature would then no longer match.
  */
-export const forCreation = ({ cloud: _, ...found }: FoundImage, name: string): FoundImage => ({
-  ...found,
-  name,
-})
+export function forCreation(found: FoundImage, name: string): FoundImage {
+  const { cloud: _, ...rest } = found
+  return { ...rest, name }
+}
 
 /** Searches the catalog of another site, and returns the first answer from one of its peers. */
 function* searchSite(context: Context, site: string, name: string): Routine<Entries> {
