@@ -104,7 +104,7 @@ const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
 }
 
 export const failover: Bench = async (options) => {
-  if (options.only === 'leader') return leader(options)
+  if (options.only?.startsWith('leader') === true) return leader(options)
   if (process.getuid?.() !== 0)
     return { rows: [], note: 'it needs root, for namespaces and disks', impossible: true }
   const rows: Row[] = []

@@ -82,6 +82,11 @@ export class GroupTiming {
    * or hands over.
    */
   #led: { readonly peer: PeerId; readonly term: number; endedMs?: number } | undefined
+  /**
+   * The last term whose leader has disconnected or handed over. The group names that leader until the next election,
+   * which must not count as needless.
+   */
+  #excusedTerm: number | undefined
   #least: Least | undefined
   /** The heartbeat interval and election timeout that the Raft core currently uses. */
   #current: Timing = DEFAULT_TIMING
@@ -94,7 +99,7 @@ export class GroupTiming {
   }
 
   sent(message: Message, isConnected: boolean): void {
-    if (isHandover(message)) this.#led = undefined
+    if (isHandover(message)) this.#excuseElection()
     // A heartbeat that waits for a connection is not timed, because its delay says nothing about the link.
     if (message.kind !== 'MsgHeartbeat' || !isConnected) return
     const sentMs = this.#sentMs.get(message.to) ?? new Map<number, number>()
@@ -105,7 +110,7 @@ export class GroupTiming {
   }
 
   received(message: Message): void {
-    if (isHandover(message)) this.#led = undefined
+    if (isHandover(message)) this.#excuseElection()
     this.#noteReturn(peerOf(message.from))
     if (message.kind !== 'MsgHeartbeatResp' || this.#measuring === undefined) return
     const { from, beat } = message
@@ -125,7 +130,7 @@ export class GroupTiming {
   disconnected(peer: PeerId): void {
     // An election after a disconnect is justified, and so does not lengthen the election timeout. That includes a
     // leader that steps down because it has lost a follower.
-    if (this.#led?.peer === peer || this.#led?.peer === peerOf(this.#group.member)) this.#led = undefined
+    if (this.#led?.peer === peer || this.#led?.peer === peerOf(this.#group.member)) this.#excuseElection()
     for (const member of this.#sentMs.keys()) if (peerOf(member) === peer) this.#sentMs.delete(member)
   }
 
@@ -163,8 +168,15 @@ export class GroupTiming {
     const led = this.#led
     if (led !== undefined && led.peer !== leader) led.endedMs ??= nowMs
     const isOver = led === undefined || nowMs - (led.endedMs ?? nowMs) > STALL_MS
-    if (isOver) this.#led = leader === '' ? undefined : { peer: leader, term: this.#group.status().term }
-    else if (leader !== '') this.#noteReturn(peerOf(this.#group.member))
+    if (isOver) {
+      const { term } = this.#group.status()
+      this.#led = leader === '' || term === this.#excusedTerm ? undefined : { peer: leader, term }
+    } else if (leader !== '') this.#noteReturn(peerOf(this.#group.member))
+  }
+
+  #excuseElection(): void {
+    this.#excusedTerm = this.#led?.term ?? this.#excusedTerm
+    this.#led = undefined
   }
 
   /**

@@ -22,8 +22,8 @@ const SETTLE_MS = 180_000
 /** Between two kills: the timing adapts, and the killed peer becomes a voter again. */
 const BETWEEN_KILLS_MS = 5_000
 
-export const leader: Bench = async ({ quick, print }) => {
-  const rows = await simulated({ quick, print })
+export const leader: Bench = async ({ only, quick, print }) => {
+  const rows = only === 'leader, real' ? [] : await simulated({ quick, print })
   const kills = quick ? 3 : 10
   for (const rttMs of quick ? [40] : RTTS_MS) {
     const sites = Array.from({ length: VOTERS }, (_, n) => ({ name: `site${n}`, peers: ['one'] }))

@@ -44,6 +44,20 @@ long('a site of slow hosts elects a few times in 75 minutes', (t) => {
   t.true(elections <= 6, `${elections} elections`)
 })
 
+test('a leader that crashes and is back within seconds does not lengthen the election timeout', (t) => {
+  const { mesh } = settled()
+  const group = (host: string) => mesh.context(host).agreement.site
+  const before = group('aa-1').timing
+  for (let crashes = 0; crashes < 6; crashes++) {
+    const host = mesh.host(HOSTS.find((each) => group(each).role === 'leader') ?? '')
+    host.kill()
+    mesh.run(3_000)
+    host.start()
+    mesh.run(10_100)
+  }
+  t.deepEqual(group('aa-1').timing, before)
+})
+
 test('a command waits for a leader that answers late, and not for one that is silent', (t) => {
   const mesh = new Mesh([{ name: 'aa', peers: 2 }])
   const { life } = mesh.host('aa-1').plug()
