@@ -38,8 +38,13 @@ export async function endUpgrades({ flag, shops, terminals }: Chain): Promise<vo
   const hosts = shops.cluster.hosts.filter((host) => !shops.dead.has(host))
   for (const { upgrades } of hosts) if (upgrades) upgrades.isFrozen = true
   const isInTrial = ({ upgrades }: SimHost): boolean => upgrades?.record.trial !== undefined
-  for (let leftMs = TRIALS_MS; leftMs > 0 && hosts.some(isInTrial); leftMs -= 1_000)
+  for (let leftMs = TRIALS_MS; leftMs > 0 && hosts.some(isInTrial); leftMs -= 1_000) {
+    // A `peer sleep` that was still in progress may have switched a host off before its turn to restart. Only a rollout
+    // that goes on wakes its hosts, so this host is switched on like those that slept when the week ended.
+    for (const { power, upgrades } of hosts)
+      if (upgrades?.record.trial?.phase === 'waiting') power.pressButton()
     await terminals.sleep(1_000)
+  }
   for (const host of hosts)
     if (isInTrial(host) || host.upgrades?.defect !== undefined)
       flag('needs a visit', host.terms.name, JSON.stringify(host.upgrades?.record))
