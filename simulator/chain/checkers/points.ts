@@ -7,8 +7,9 @@
  * - another host has stored the point in its place.
  */
 import { type Holding, imagesIn } from '../../../node/features/points/host/holdings.ts'
+import type { ChunkId } from '../../../protocols/ids.ts'
 import { comparePoints } from '../../../protocols/points.ts'
-import { chunkAt, chunkCount } from '../../../storage/images/manifest.ts'
+import { chunkAt, chunkCount, type Manifest, nextContent } from '../../../storage/images/manifest.ts'
 import type { SimHost } from '../../host.ts'
 import type { Flag, Orders } from '../orders.ts'
 import type { Shops } from '../shops.ts'
@@ -26,6 +27,8 @@ export class Points {
   readonly #uptimesMs = new Map<SimHost, number>()
   /** This map records how often a host had deleted data when the chunks of each of its points were last checked. */
   readonly #checkedAt = new WeakMap<Holding, number>()
+  /** The chunks of each image are remembered, because reading them for every check takes a tenth of a run. */
+  readonly #chunks = new Map<string, readonly ChunkId[]>()
   #snapshots = 0
 
   constructor(shops: Shops, orders: Orders, flag: Flag) {
@@ -72,10 +75,18 @@ export class Points {
     if (copy !== undefined && !disks.keptCopies().some(({ name }) => name === copy)) return true
     return imagesIn(point).every((image) => {
       const manifest = manifests.peek(image)
-      if (manifest === undefined) return false
-      const ids = Array.from({ length: chunkCount(manifest) }, (_, index) => chunkAt(manifest, index))
-      return ids.every((id) => id === undefined || chunks.peek(id) !== undefined)
+      return manifest !== undefined && this.#chunksOf(manifest).every((id) => chunks.peek(id) !== undefined)
     })
+  }
+
+  #chunksOf(manifest: Manifest): readonly ChunkId[] {
+    const known = this.#chunks.get(manifest.image)
+    if (known !== undefined) return known
+    const ids: ChunkId[] = []
+    for (let at = nextContent(manifest, 0); at < chunkCount(manifest); at = nextContent(manifest, at + 1))
+      ids.push(chunkAt(manifest, at) as ChunkId)
+    this.#chunks.set(manifest.image, ids)
+    return ids
   }
 
   #mayDrop(host: SimHost, holding: Holding): boolean {
