@@ -45,6 +45,7 @@ test('sizes, durations, dates, ids, keys and widths may differ', (t) => {
     ['moved web in 5.9 s (12%)', 'moved web in 870 ms (7%)'],
     ['01MB0QT1NR82649H7DDER69JJ1 2026-12-29 11:08:46', '01MB0QT2J2VH4M1XRSBW7B10C2 2027-01-02 09:00:01'],
     ['id: fa8tsrzn-01MBBFNC8EWY733A3VV7ADY6ZE', 'id: qwertzui-01MB0QT2J2VH4M1XRSBW7B10C2'],
+    ['before-20270102-154927', 'before-20270103-090001'],
     ['at 2026-12-29T11:08:46.120Z', 'at 2027-01-02T09:00:01.007Z'],
     ['52:54:01:22:33:44 3fa9c01b', '52:54:ab:cd:ef:01 00417752'],
     ['the password abcdefghjkmn: go', 'the password x3456789pqrs: go'],

@@ -10,10 +10,11 @@ const REQUEST = /^\?(?: \/(?<pattern>.+)\/(?<flags>i?)| (?<end>head|tail) (?<cou
 const VARYING: readonly (readonly [name: string, pattern: RegExp])[] = [
   ['password', /(?<=password:? )[a-z0-9]{12}\b/g],
   ['id', /\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g],
-  ['id', /\b[a-z0-9]{8}-[0-9A-Z]{26}\b/g],
+  ['id', /\b[a-z0-9]{8}-[a-z0-9]{26}\b/gi],
   ['mac', /\b[0-9a-f]{2}(:[0-9a-f]{2}){5}\b/g],
   ['ipv6', /\bf[de][0-9a-f]{2}:[0-9a-f:]+/g],
   ['date', /\b\d{4}-\d\d(-\d\dT?)?|\b(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) \d\d?\b/g],
+  ['date', /\b\d{8}-\d{6}\b/g],
   ['time', /(?<![\d.:])\d\d:\d\d(:\d\d(\.\d+)?)?Z?(?!\d)/g],
   ['key', /(?=[\w+/-]*[A-Z])(?=[\w+/-]*[a-z])(?<![\w+/-])[\w+/-]{32,}=*/g],
   ['id', /\b([0-9a-f]{8,}|(?=[a-z]*\d)[a-z0-9]{12,}|12D3Koo\w*)\b/gi],
