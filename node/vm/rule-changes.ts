@@ -41,7 +41,10 @@ export function specChangesFor({ protect: rule = {}, spec }: Shown, change: Rule
 export function withImpliedKeys(before: Protection, patch: Patch): Patch {
   const staysSynchronous =
     patch['rpo'] === undefined ? isSynchronous(before) : storedRpo(patch['rpo']) === '0'
-  if (patch['replicas'] === null)
+  const { replicas } = patch
+  if (replicas === null || (Array.isArray(replicas) && replicas.length === 0))
     return { remoteRpo: null, ...(!staysSynchronous && { rpo: null }), ...patch }
-  return { ...(isSynchronous(before) && !staysSynchronous && { remoteRpo: null }), ...patch }
+  if (!isSynchronous(before) || staysSynchronous) return patch
+  // The replicas keep their age limit, which is named `rpo` once there is no synchronous copy.
+  return { remoteRpo: null, ...patch, rpo: patch['rpo'] ?? before.remoteRpo ?? null }
 }

@@ -164,7 +164,11 @@ async function hostsNamed(session: Session, site: string): Promise<string[]> {
 }
 
 function noteCopy(session: Session, whose: string, before: Protection, after: Protection): void {
-  if (isSynchronous(before) && !isSynchronous(after)) session.note(`the synchronous copy of ${whose} ends`)
-  else if (isSynchronous(after) && session.values['replicas'] === false)
+  if (isSynchronous(before) && !isSynchronous(after)) {
+    session.note(`the synchronous copy of ${whose} ends`)
+    // A host that was named as the standby stays in the rule, and so gets replicas.
+    const holders = after.replicas?.join(', ')
+    if (holders) session.note(`replicas of ${whose} are sent to ${holders}; --no-replicas ends that`)
+  } else if (isSynchronous(after) && session.values['replicas'] === false)
     session.note(`the synchronous copy of ${whose} stays; --rpo off ends it`)
 }

@@ -2,6 +2,7 @@
 import test from 'ava'
 import { copiedSpec } from '../../../../node/vm/copied-spec.ts'
 import { revivedSpec } from '../../../../node/vm/revived-spec.ts'
+import { withImpliedKeys } from '../../../../node/vm/rule-changes.ts'
 import { levelOfSpec } from '../../../../node/vm/spec-levels.ts'
 import { parseSpec } from '../../../../node/vm/spec-text.ts'
 import type { VmSpec } from '../../../../node/vm/spec.ts'
@@ -29,6 +30,14 @@ test('0, "0" and 0s are one rpo, which needs an upgraded site', (t) => {
     t.deepEqual([spec.protect, levelOfSpec(spec)], [{ rpo: '0' }, PAIRS])
   }
   t.throws(() => specWith('rpo: 5'), { message: /write 0, or a duration/ })
+})
+
+test('replicas keep their age limit when the synchronous copy ends', (t) => {
+  const rule = { rpo: '0', replicas: ['hill'], remoteRpo: '30s' }
+  t.deepEqual(withImpliedKeys(rule, { rpo: null }), { rpo: '30s', remoteRpo: null })
+  t.like(withImpliedKeys(rule, { rpo: '1h' }), { rpo: '1h' })
+  t.like(withImpliedKeys(rule, { rpo: null, replicas: null }), { rpo: null })
+  t.like(withImpliedKeys(rule, { rpo: null, replicas: [] }), { rpo: null })
 })
 
 test('an isolated copy gets no standby, and a VM from a backup keeps its own without its replicas', (t) => {
