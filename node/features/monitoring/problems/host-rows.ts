@@ -248,8 +248,9 @@ export const HOST_ROWS = {
       peers.length === 1
         ? `Host ${peers[0].name} at ${peers[0].site} is drained for maintenance`
         : `${peers.length} hosts are drained for maintenance: ${placesOf(peers)}`,
+    // The mesh's log does not say who has drained a host, so the text also has to fit a restart of its peer.
     text: ([peer]) =>
-      `A drained host gets no new VMs.${isOut(peer) ? ` Switch ${peer.name} on before you end the drain.` : ''}`,
+      `It gets no new VMs${isOut(peer) ? ', and does not answer' : ''}. If a restart or an update of its peer has drained it, the drain ends by itself.`,
     next: ([peer]) => ['godwit', 'peer', 'drain', placeOf(peer), '--undo', '--move-back'],
     does: () => 'end the drain when the maintenance is over, and bring its VMs back',
   }),
