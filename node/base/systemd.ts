@@ -26,6 +26,9 @@ export const extendTimeout = (seconds: number): Promise<void> =>
 export const isUnitStarting = async (): Promise<boolean> =>
   (await systemctl('show', '--value', '-p', 'SubState', 'godwit.service')) === 'start'
 
+export const isUnitInstalled = async (): Promise<boolean> =>
+  (await systemctl('show', '--value', '-p', 'LoadState', 'godwit.service')) === 'loaded'
+
 export const isHostGoingDown = async (): Promise<boolean> =>
   (await systemctl('is-system-running')) === 'stopping'
 

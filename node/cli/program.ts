@@ -13,6 +13,7 @@ import { Session } from './session.ts'
 import { enqueue, QUEUE_FLAGS, queueFor } from './queue.ts'
 import { commandLists, optionGroups, overview, pathOf, withExamples } from './help.ts'
 import { failureAsTyped } from './output/hints.ts'
+import { withStartCommand } from './start-command.ts'
 
 /** The timeout of commands that set no `timeout` of their own. */
 const TIMEOUT = '10s'
@@ -42,7 +43,7 @@ export async function runCli(typed: readonly string[], machine: Io): Promise<num
     if (error instanceof CommanderError && error.exitCode === 0) return 0
     const json = session === undefined ? wantsJson(own) : session.isJson
     const failure = failureAsTyped(envelopeOf(await withAdvice(error), session?.peer ?? ''), session)
-    const envelope = { ...failure, next: nextAtPeer(failure.next, first) }
+    const envelope = { ...failure, next: nextAtPeer(await withStartCommand(failure.next, session), first) }
     io.err(
       error instanceof Incomplete && !json ? overview(error.parser, io.columns) : printError(envelope, json),
     )

@@ -7,6 +7,7 @@ import type { ErrorEnvelope } from '../endpoints/control/envelope.ts'
 import type { ArgumentRow } from './command.ts'
 import { envelopeOf, INTERRUPTED, PARTIAL, printError } from './failures.ts'
 import { failureAsTyped } from './output/hints.ts'
+import { withStartCommand } from './start-command.ts'
 import type { Session } from './session.ts'
 
 /**
@@ -59,7 +60,8 @@ async function runFor(
     return { exit: await run(own), shown }
   } catch (error) {
     const failure = failureAsTyped(envelopeOf(error, own.peer), own)
-    return { exit: failure.exit, shown, failure: { ...failure, details: { ...failure.details, name } } }
+    const next = await withStartCommand(failure.next, own)
+    return { exit: failure.exit, shown, failure: { ...failure, next, details: { ...failure.details, name } } }
   }
 }
 

@@ -3,6 +3,7 @@ import type { Replacement } from '../../cluster/data-folder/replace.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
+import { startCommand } from '../start-command.ts'
 import { must } from '../../../protocols/outcome.ts'
 
 export const REPLACE: Command = {
@@ -39,7 +40,7 @@ async function replace(session: Session): Promise<number> {
     const stopped = replacement.groups.filter(({ fate }) => fate === 'stopped')
     for (const { group } of stopped)
       session.note(`next, unless other hosts of ${group} run: godwit raft recover --group ${group}`)
-    session.note(`${stopped.length > 0 ? 'then' : 'next'}: godwit up`)
+    session.note(`${stopped.length > 0 ? 'then' : 'next'}: ${await startCommand(session)}`)
     return 0
   } finally {
     await prepared.close()

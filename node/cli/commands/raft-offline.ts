@@ -5,6 +5,7 @@ import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { confirmed, isYes } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
+import { startCommand } from '../start-command.ts'
 import type { Begun, DataFolderPaths, Prepared } from '../../cluster/data-folder/offline.ts'
 
 export async function recoverGroup(session: Session): Promise<number> {
@@ -56,7 +57,7 @@ async function perform(
       )
     const confirm = `on each peer of another site: godwit raft confirm ${begun.generationName}`
     session.note(
-      `next: godwit up, on this peer first; ${prepared.takesOver ? confirm : 'the other peers join the new generation automatically'}`,
+      `next: ${await startCommand(session)}, on this peer first; ${prepared.takesOver ? confirm : 'the other peers join the new generation automatically'}`,
     )
     return 0
   } finally {
