@@ -85,6 +85,7 @@ type Detail = {
   vm: VmView
   spec: VmSpec
   brokenRule?: string
+  lastBackup?: string
   queued?: readonly Answer<'job.show'>[]
   networks?: { network: string; address: string }[]
   access?: GuestAddresses & { atNextStart?: string[] }
@@ -159,7 +160,8 @@ export const VMS: Views = {
         text: ({ vm: { asRoot, host } }) => (asRoot === true ? `yes; why: godwit doctor, on ${host}` : '-'),
       },
     ],
-    ({ brokenRule, queued, spec }) => ({
+    ({ brokenRule, lastBackup, queued, spec }) => ({
+      ...(lastBackup && { 'last known backup': lastBackup }),
       ...(queued && { queued: queued.map(({ id, phase, state }) => `${id} ${state}, ${phase}`) }),
       ...(brokenRule && { 'broken-rule': brokenRule }),
       spec,

@@ -4,6 +4,7 @@ import type { Command } from '../command.ts'
 import { confirmedForVms, DRY_RUN, YES, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import { clean, shownWithSites } from '../../base/text.ts'
 import type { Session } from '../session.ts'
+import { lastBackupText } from '../output/last-backup.ts'
 import { VM, VMS } from './arguments.ts'
 import { vmCreate } from './vm-create.ts'
 import { JOB_TIMEOUT } from './job.ts'
@@ -125,8 +126,13 @@ async function show(session: Session): Promise<number> {
       if (!isSilent || !(await showWaiting(session, name))) throw error
     })
     if (shown === undefined) return 0
+    // Only a terminal gets the last backup. Scripts have `backup list`, which reads the repository itself.
+    const isRead = session.io.stdoutTty && session.isText
+    const jobs = isRead ? await session.get('job.list', {}, ACCESS_MS).catch(() => []) : undefined
+    const lastBackup = jobs && lastBackupText(shown.value, jobs, session.io.nowMs())
     const access = await addresses
-    await session.show('vm-detail', { ...shown, value: { ...shown.value, ...(access && { access }) } })
+    const value = { ...shown.value, ...(access && { access }), ...(lastBackup && { lastBackup }) }
+    await session.show('vm-detail', { ...shown, value })
     return 0
   }
   const answered = await session.ask('vm.user-data', { name })

@@ -4,6 +4,7 @@
  */
 import { describeFailure, failureOf } from '../../../protocols/errors.ts'
 import { clean } from '../../base/text.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 import { JOB_KINDS } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { failureOfJob, INTERRUPTED } from '../failures.ts'
@@ -128,7 +129,8 @@ export function summary(job: JobView, isBrief = false): string {
     return clean(`left ${leftAlone} alone: it exists${warning ? `, but ${warning}` : ''}\n`)
   const tookMs = endedAt === null ? 0 : Date.parse(endedAt) - Date.parse(startedAt)
   const to = isBrief && kind === 'move' && result['to'] ? ` to ${result['to']}` : ''
-  const headline = `${JOB_KINDS[kind].done} ${subject}${to} in ${humanSeconds(Math.max(0, tookMs))}`
+  const done = isBrief && kind === 'backup-prune' ? prunedText(job) : JOB_KINDS[kind].done
+  const headline = `${done} ${subject}${to} in ${humanSeconds(Math.max(0, tookMs))}`
   const lines: string[] = []
   const figure = (name: string, text: string): void =>
     void lines.push(`  ${name.padEnd(14)}${text.padStart(10)}`)
@@ -153,6 +155,13 @@ export function summary(job: JobView, isBrief = false): string {
 
 /** Turns a key of a job's result into words: `restoreJob` becomes `restore job`, and `vmSite` becomes `site`. */
 const inWords = (key: string): string => key.replaceAll(/[A-Z]/g, ' $&').toLowerCase().replace(/^vm /, '')
+
+/** Says how many backups `backup prune` has deleted. Its job lists them as `2: ...`, or as `none`. */
+function prunedText({ result: { deleted, wouldDelete } }: JobView): string {
+  const count = Number.parseInt(deleted ?? wouldDelete ?? '', 10) || 0
+  const backups = count === 0 ? 'no backup' : many(count, 'backup')
+  return deleted === undefined ? `found ${backups} to delete from` : `deleted ${backups} from`
+}
 
 /** Matches the id of an image, a VM or a peer. People use their names. */
 const LONG_ID = /^([0-9a-f]{64}|[0-9a-z]{8}-[0-9A-Z]{26}|12D3Koo\w+)$/

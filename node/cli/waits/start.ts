@@ -21,7 +21,8 @@ export async function untilRunning(
 ): Promise<void> {
   const wait = new Wait(session, session.timeoutMs, startMs)
   let name = bare
-  let said: string | undefined
+  let isAnnounced = false
+  let explainedStep = ''
   let reason = { why: '', sinceMs: 0 }
   do {
     const { host, hostState, site, slow, state, wanted, why } = await look(session, id, name, wait.leftMs)
@@ -42,11 +43,11 @@ export async function untilRunning(
     if (why !== reason.why) reason = { why, sinceMs: wait.elapsedMs }
     const isLasting = slow === true || wait.elapsedMs - reason.sinceMs >= LASTING_MS
     const step = `${state} ${slow}`
-    if (said === undefined) session.note(`${name} is starting on ${host}`)
-    said ??= ''
-    if (why !== '' && isLasting && step !== said) {
+    if (!isAnnounced) session.note(`${name} is starting on ${host}`)
+    isAnnounced = true
+    if (why !== '' && isLasting && step !== explainedStep) {
       session.note(`${name} does not run yet: ${why}`)
-      said = step
+      explainedStep = step
     }
   } while (await wait.again())
   const next = `godwit vm show ${name}`

@@ -136,4 +136,5 @@ export const describeBackup = ({ addedBytes, point }: Backup, place: string): Jo
   guest: point.guest,
   place,
   addedBytes: String(addedBytes),
+  of: point.vm,
 })

@@ -2,6 +2,7 @@
 import test from 'ava'
 import { COMMANDS } from '../../../node/cli/commands.ts'
 import { ENDINGS } from '../../../node/cli/output/endings.ts'
+import { summary } from '../../../node/cli/waits/job.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { fakeIo, jobView, type Replies, served, type, vmView } from './support.ts'
 
@@ -104,6 +105,24 @@ test('empty columns and internals are shown when they are asked for', async (t) 
   t.is(await screenOf('vm list', { 'vm.list': [] }), 'none')
 })
 
+test('backup prune ends with the number of deleted backups', (t) => {
+  const pruned = (result: Record<string, string>, isBrief = true): string =>
+    summary({ ...jobView, kind: 'backup-prune', subject: '/b', result }, isBrief)
+  t.regex(pruned({ deleted: '2: a, b' }), /\ndeleted 2 backups from \/b in .*\n$/)
+  t.regex(pruned({ deleted: 'none' }), /\ndeleted no backup from /)
+  t.regex(pruned({ wouldDelete: '1: a' }), /\nfound 1 backup to delete from /)
+  t.regex(pruned({ deleted: 'none' }, false), /^went through /)
+})
+
+test('vm show names the last backup of that VM, and not of a namesake', async (t) => {
+  const shown = (of: string): Promise<string> => {
+    const result = { of, place: '/b', time: new Date(fakeIo().nowMs() - 7_200_000).toISOString() }
+    return screenOf('vm show web', { 'job.list': [{ ...jobView, kind: 'backup', state: 'done', result }] })
+  }
+  t.regex(await shown(vmView.id), /^last known backup: 2h.* ago, in \/b$/m)
+  t.notRegex(await shown('another'), /backup/)
+})
+
 test('a piped status has the fields of every release', async (t) => {
   const peer = await served()
   t.teardown(peer.end)
@@ -112,5 +131,6 @@ test('a piped status has the fields of every release', async (t) => {
     `peer, site, removed, peers, vms, jobs, images, clock, cut off from, groups, damaged logs, halted groups,
     rivals, data folder, driver, http, up for, version, mesh, id`.split(/,\s+/)
   for (const field of fields) t.regex(stdout, new RegExp(`^${field}: `, 'm'))
+  t.regex(stdout, /^harbour\/crane sees /m)
   t.regex(stdout, /^ready: {10}yes$/m)
 })
