@@ -74,7 +74,7 @@ const VIEWER_WHY: Readonly<Record<string, string>> = {
 const GUEST_WHY: Readonly<Record<string, readonly [say: string, next: (vm: string) => string]>> = {
   off: ['the VM is off', (vm) => `godwit vm start ${vm}`],
   ended: ['the VM was shut down, or has moved', (vm) => `godwit vm show ${vm}`],
-  'no-card': ['the VM has no network card', (vm) => `godwit vm console ${vm}`],
+  'no-card': ['the VM has no NIC', (vm) => `godwit vm console ${vm}`],
   booting: [
     'it does not answer yet, and the guest may still be booting',
     (vm) => `again in a minute; godwit vm logs ${vm} shows how far it is`,
@@ -254,7 +254,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: false,
     exit: 1,
     say: (f) => `the backup of ${f.vm} was started, but ${f.why}`,
-    next: (f) => `godwit backup restore PLACE ${f.vm} --as NAME, to look at it`,
+    next: (f) => `godwit backup restore REPOSITORY ${f.vm} --as NAME, to look at it`,
   },
   NO_FILE: {
     retry: false,
@@ -918,11 +918,11 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 4,
     say: (f) =>
       f.vms.length > 0
-        ? `network ${f.network} has cards of ${f.vms.join(', ')}`
+        ? `network ${f.network} has NICs of ${f.vms.join(', ')}`
         : `network ${f.network} may be in use at sites that do not answer: ${f.silent.join(', ')}`,
     next: (f) =>
       f.vms.length > 0
-        ? 'delete those VMs, or give them other cards: godwit vm set VM --nic user'
+        ? 'delete those VMs, or give them other NICs: godwit vm set VM --nic user'
         : `godwit network delete ${f.network} --force`,
   },
   NO_HOST: {

@@ -39,7 +39,7 @@ const rows = {
   },
   'backup-verify': { done: 'verified', advice: (place) => `godwit backup verify ${place}` },
   'backup-prune': { done: 'went through', advice: (place) => `godwit backup prune ${place} again` },
-  drill: { done: 'tried the backup of', advice: (vm) => `godwit backup drill PLACE ${vm}` },
+  drill: { done: 'tried the backup of', advice: (vm) => `godwit backup drill REPOSITORY ${vm}` },
   snapshot: {
     done: 'made a snapshot of',
     advice: (vm) => `godwit vm snapshot list ${vm}: the snapshot is whole if it is there`,

@@ -845,7 +845,7 @@ export const loadView = z.object({
   steal: share.describe('percent of the time of its CPUs for which it waited for one'),
   diskReadBytesPerSecond: rate,
   diskWrittenBytesPerSecond: rate,
-  receivedBytesPerSecond: rate.describe('null for a VM without a card on a bridge or a network'),
+  receivedBytesPerSecond: rate.describe('null for a VM without a NIC on a bridge or a network'),
   sentBytesPerSecond: rate,
   ageMs: age,
   stale,

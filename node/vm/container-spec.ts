@@ -102,7 +102,7 @@ function whyNotDisk(
 ): string | undefined {
   if (media === 'cdrom')
     return slot <= CHANGES_SLOT || mount !== undefined || earlier.some(isDisc)
-      ? 'the only disc of a container is its kernel, after its other disks'
+      ? 'the only CD-ROM drive of a container holds its kernel, after its other disks'
       : undefined
   if (slot === IMAGE_SLOT)
     return image === undefined || (mount ?? volume ?? sizeMiB ?? shares ?? sidecar) !== undefined

@@ -112,5 +112,5 @@ function checkArm64(
     if (bus === 'sata')
       refuse(['disks', at, 'bus'], 'the firmware of an arm64 guest knows virtio and scsi only')
   for (const [at, { model }] of nics.entries())
-    if (model === 'e1000e') refuse(['nics', at, 'model'], 'an arm64 guest has virtio cards only')
+    if (model === 'e1000e') refuse(['nics', at, 'model'], 'an arm64 guest has virtio NICs only')
 }

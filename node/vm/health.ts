@@ -82,5 +82,5 @@ export function whyUnreachable(check: string, nics: Nics): string | undefined {
   const leadsThere = ({ guestPort, protocol }: Forward): boolean => guestPort === port && protocol === 'tcp'
   if (port === undefined || nics.some(({ kind }) => kind !== 'user') || forwardsOf(nics).some(leadsThere))
     return undefined
-  return `its host cannot reach port ${port} of the guest: forward a port to it, give the VM a card on a bridge, or check with a command`
+  return `its host cannot reach port ${port} of the guest: forward a port to it, give the VM a NIC on a bridge, or check with a command`
 }

@@ -43,7 +43,7 @@ export function plugsFor(
   const other = keys.find((key) => !PLUGGED.includes(key))
   if (other !== undefined) return { why: `${other} is fixed when its machine starts` }
   if (isContainer(started) && keys.length > 0)
-    return { why: 'a container gets its limits, disks and cards when it starts' }
+    return { why: 'a container gets its limits, disks and NICs when it starts' }
   const running = grown(started, next, keys)
   if ('why' in running) return running
   const disks = keys.includes('disks')
@@ -79,7 +79,7 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
     return { why: `disk ${gone.slot} goes only while the guest is off, so that the snapshot has all of it` }
   const added = wanted.filter(({ slot }) => diskIn(running, slot) === undefined)
   if (added.some(({ media }) => media === 'cdrom'))
-    return { why: 'a disc drive cannot be plugged in, only its disc changed' }
+    return { why: 'a CD-ROM drive cannot be plugged in; only its ISO file can be changed' }
   const changes = changesFor(state, next).filter(({ slot }) => diskIn(next, slot) !== undefined)
   for (const disk of wanted.filter(({ media }) => media !== 'cdrom')) {
     const bus = busOf(next, disk)
@@ -111,11 +111,11 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
 function whyNoCards(running: VmSpec, { nics }: VmSpec): string | undefined {
   const count = running.nics.length
   if (!areSameCards(nics.slice(0, count), running.nics))
-    return 'its network cards can only be added to, not changed or removed'
+    return 'its NICs can only be added to, not changed or removed'
   if ((running.machine ?? 1) === 1 || nics.length > PORTS_MIN.cards)
-    return 'its machine has no free port for another network card'
+    return 'its machine has no free port for another NIC'
   if (nics.slice(count).some((card) => modelOf(running, card) !== 'virtio'))
-    return 'an e1000e card cannot be plugged in'
+    return 'an e1000e NIC cannot be plugged in'
   const tapped = nics.slice(count).find(({ kind }) => kind !== 'user')
-  return tapped && `its QEMU gets cards on ${tapped.kind}s only when it starts`
+  return tapped && `its QEMU gets NICs on ${tapped.kind}s only when it starts`
 }

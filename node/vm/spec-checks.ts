@@ -64,7 +64,7 @@ function crossCheck(spec: NewSpec, refuse: Refuse): void {
     const at = ['nics', index]
     checkNic(each, (path, message) => refuse([...at, ...path], message))
     if (each.network !== undefined && spec.nics.findIndex(({ network }) => network === each.network) < index)
-      refuse([...at, 'network'], `another card is on ${each.network} already`)
+      refuse([...at, 'network'], `another NIC is on ${each.network} already`)
     const first = spec.nics.findIndex(({ mac }) => mac !== undefined && mac === each.mac)
     if (first >= 0 && first < index) refuse([...at, 'mac'], `nics[${first}] has this MAC address already`)
   }

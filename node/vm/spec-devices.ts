@@ -40,7 +40,9 @@ export const disk = withSizeAlias(
     media: z
       .enum(['disk', 'cdrom'])
       .optional()
-      .describe('cdrom: a disc that the guest can only read, such as an installer; disk when absent'),
+      .describe(
+        'cdrom: a CD-ROM drive with an ISO file that the guest can only read, such as an installer; disk when absent',
+      ),
     ejected: z
       .literal(true)
       .optional()
@@ -121,7 +123,7 @@ export const nic = z.strictObject({
     .min(1)
     .max(4094)
     .optional()
-    .describe('VLAN of the bridge that the card is in; without it, untagged'),
+    .describe('VLAN of the bridge that the NIC is in; without it, untagged'),
   trunks: z
     .preprocess(
       (value) => (Array.isArray(value) || typeof value === 'number' ? String(value) : value),
@@ -152,7 +154,7 @@ export const nic = z.strictObject({
     .union([z.cidrv4(), z.cidrv6()], 'must be an address with its prefix: 192.0.2.10/24 or 2001:db8::10/64')
     .optional()
     .describe(
-      'fixed address that cloud-init gives the card, with its prefix: `192.0.2.10/24`; without it, DHCP',
+      'fixed address that cloud-init gives the NIC, with its prefix: `192.0.2.10/24`; without it, DHCP',
     ),
   gateway: ipAddress.optional().describe('default gateway for `address`, of the same family'),
   address6: z
@@ -210,7 +212,7 @@ function checkNetwork(card: z.infer<typeof nic>, refuse: Refuse): void {
   if (card.network === undefined) refuse(['network'], 'a nic of kind network needs the name of a network')
   if (card.forwards !== undefined) refuse(['forwards'], 'on a network, `godwit network publish` opens a port')
   for (const key of ['address', 'address6'] as const)
-    if (card[key] !== undefined) refuse([key], 'the network gives the card its address, which never changes')
+    if (card[key] !== undefined) refuse([key], 'the network gives the NIC its address, which never changes')
 }
 
 function checkAddresses(card: z.infer<typeof nic>, refuse: Refuse): void {

@@ -67,7 +67,7 @@ export const SPEC_OPTIONS = {
   },
   os: {
     description:
-      'windows: SATA disks and e1000e cards unless they name others, a clock in local time, a USB tablet, and Hyper-V features under KVM; other when absent',
+      'windows: SATA disks and e1000e NICs unless they name others, a clock in local time, a USB tablet, and Hyper-V features under KVM; other when absent',
     summary: 'windows: give it the devices and the clock that Windows expects',
     word: 'system',
     choices: ['windows', 'other'],

@@ -143,7 +143,7 @@ export const storedSpec = z.strictObject({
     .max(DISKS_MAX)
     .optional()
     .describe('written by `vm set`: the disks that were removed, for recovery points that still have them'),
-  nics: z.array(nic).max(NICS_MAX).default([]).describe('network cards'),
+  nics: z.array(nic).max(NICS_MAX).default([]).describe('NICs (network interfaces)'),
   devices: z
     .array(plainName)
     .max(VM_DEVICES_MAX)

@@ -144,7 +144,7 @@ test.serial("a spare gets the name, the VM, the address and the secrets of a sho
     )
     t.true((await tillOf(shops)).includes(address))
     t.regex(await shops.type('events'), /a spare replaces shop\/shop-1, by force/)
-    t.regex(await shops.type('status'), /disks stay in the box[^]*godwit vm points shop\/till/)
+    t.regex(await shops.type('status'), /disks stay in the host[^]*godwit vm points shop\/till/)
     await shops.until('the fleet has it', async () => /shop .*current/.test(await shops.type('fleet sites')))
     const keepers = (): string[] =>
       shops.cluster.host('office-1').node?.context.agreement.mesh.state.fleets?.['till']?.revisions[0]

@@ -207,7 +207,7 @@ export const EVENTS = {
   'vm-disks-of-copy': ofFailover(
     'warn',
     ({ name }) =>
-      `${name} goes on with the disks that its synchronous copy has; later changes of its disks, discs and volumes are undone`,
+      `${name} goes on with the disks that its synchronous copy has; later changes of its disks, CD-ROM drives and volumes are undone`,
   ),
   'vm-copy-forced': ofFailover<{ from: string; at: string }>(
     'warn',

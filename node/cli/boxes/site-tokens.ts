@@ -60,7 +60,7 @@ function boxesIn({ io }: Session, table: string, folder: string): Box[] {
     if (!isName(site)) refuse('name', 'must be up to 63 of a-z, 0-9 and -')
     if (host !== '' && !isName(host)) refuse('host', 'must be up to 63 of a-z, 0-9 and -')
     const file = join(folder, site, host, 'token')
-    if (seen.has(file)) refuse('name', `${site} is listed twice: name its boxes in a column host`)
+    if (seen.has(file)) refuse('name', `${site} is listed twice: name its hosts in a column host`)
     seen.add(file)
     return { site, host: host || undefined, file }
   })

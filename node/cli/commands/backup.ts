@@ -273,7 +273,7 @@ async function list(session: Session): Promise<number> {
 /** Lists the backups in every repository that the peer knows. One that cannot be read makes the answer partial. */
 async function listKnown(session: Session): Promise<number> {
   if (session.has('plain') || (session.text('keyFile') ?? session.text('endpoint')) !== undefined)
-    usage('--key-file, --plain and --endpoint are for one repository', 'godwit backup list PLACE')
+    usage('--key-file, --plain and --endpoint are for one repository', 'godwit backup list REPOSITORY')
   let isPartial = false
   const exit = await showOrWatch(session, 'known-backup', async () => {
     const {

@@ -22,7 +22,7 @@ export const DOCTOR: Command = {
     },
     {
       flags: '--nic <kind>',
-      summary: 'with --move: a card for its guest, as for vm create: bridge=br0',
+      summary: 'with --move: a NIC for its guest, as for vm create: bridge=br0',
       repeat: true,
     },
     {

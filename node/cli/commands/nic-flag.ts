@@ -24,7 +24,7 @@ export function nicOf(text: string): Nic {
     ...new Set(pairs.flatMap(([key, value = '']) => (key === name ? [value] : []))),
   ]
   const single = (what: string, [first, second]: readonly string[]): string | undefined =>
-    second === undefined ? first : refuse(`a card has one ${what}, and these are two: ${first}, ${second}`)
+    second === undefined ? first : refuse(`a NIC has one ${what}, and these are two: ${first}, ${second}`)
   const byFamily = (key: string): (string | undefined)[] => {
     const { IPv4 = [], IPv6 = [] } = Object.groupBy(values(key), (each) =>
       each.includes(':') ? 'IPv6' : 'IPv4',

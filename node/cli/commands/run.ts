@@ -20,7 +20,7 @@ export const RUN: Command = {
   name: 'run',
   summary: 'Create a container from an image, and start it',
   about:
-    'It is listed with the VMs, and the vm commands work on it. Without --nic it gets a card of kind user; `--nic none` gives it none. ' +
+    'It is listed with the VMs, and the vm commands work on it. Without --nic it gets a NIC of kind user; `--nic none` gives it none. ' +
     'Keep data in volumes: another image discards all other changes.',
   arguments: [
     { name: 'name', summary: 'name of the container, unique among the VMs of its site' },
@@ -67,7 +67,7 @@ async function specOf(session: Session): Promise<object> {
   const size = session.text('diskSize')
   const cards = session.list('nic').join() === 'none' ? [] : (nicsOf(session) ?? [{ kind: 'user' } as const])
   if (cards.length === 0 && session.list('forward').length > 0)
-    usage('--forward needs a card: leave out --nic none')
+    usage('--forward needs a NIC: leave out --nic none')
   return {
     ...(await commonKeys(session, withForwards(cards, session.list('forward')))),
     name,

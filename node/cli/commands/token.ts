@@ -69,8 +69,8 @@ export const TOKEN_COMMANDS: readonly Command[] = [
       ['token create', 'valid for any site, for three hours'],
       ['token create --site shop-17 --limited', 'the new site commands only itself'],
       ['token create --site hill --expiry 10m > token', 'valid for site hill, for ten minutes'],
-      ['token create --sites shops.csv --to boxes', 'for boxes that join without a keyboard'],
-      ['token create --replaces shop-17/box --force > token', 'for the spare of a dead host'],
+      ['token create --sites shops.csv --to tokens', 'for hosts that join without a keyboard'],
+      ['token create --replaces shop-17/quay --force > token', 'for the spare of a dead host'],
       [
         'token create --role operator --project retail --site hill > token',
         'for the VMs of one project at one site',

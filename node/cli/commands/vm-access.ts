@@ -73,7 +73,7 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
     name: 'vm ssh',
     summary: 'Log in to a VM with ssh, wherever it runs',
     about:
-      "Runs this machine's ssh over the connections of the mesh, and exits with its status. The guest needs an SSH server and a card " +
+      "Runs this machine's ssh over the connections of the mesh, and exits with its status. The guest needs an SSH server and a NIC " +
       'of any kind. Its host key stays known when it moves. It waits for a guest that was just started. A VM from the catalog ' +
       'that was created without --user-data needs neither a user name nor a key of yours. Options of ssh follow `--`.',
     arguments: [

@@ -83,7 +83,7 @@ export async function disksOf(
   for (const text of session.list('diskSize')) {
     const [, disk, size = ''] = /^(?:([^=]*)=)?(.*)$/s.exec(text) ?? []
     const slot = disk === undefined ? first : slotOf('--disk-size', disk)
-    if (slot === undefined) return usage(`--disk-size: ${spec.name} has only discs`)
+    if (slot === undefined) return usage(`--disk-size: ${spec.name} has only CD-ROM drives`)
     if (sizes.has(slot) || removed.includes(slot)) usage(`disk ${slot} is named twice`)
     const at = own.findIndex((each) => each.slot === slot)
     sizes.set(slot, size.startsWith('+') ? await grown(own[at]?.sizeMiB ?? diskSizesMiB?.[at], size) : size)
@@ -190,4 +190,4 @@ async function grown(sizeMiB: number | undefined, by: string): Promise<string> {
 }
 
 const described = ({ image = 'blank', media, slot, volume }: Disk): string =>
-  `${slot} (${volume ?? image}${media === 'cdrom' ? ', a disc' : ''})`
+  `${slot} (${volume ?? image}${media === 'cdrom' ? ', a CD-ROM drive' : ''})`

@@ -89,7 +89,7 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
       },
       {
         flags: '--map <old=new>',
-        summary: 'put the cards of a bridge, BRIDGE.VLAN or network elsewhere: as for --nic, or none',
+        summary: 'put the NICs of a bridge, BRIDGE.VLAN or network elsewhere: as for --nic, or none',
         repeat: true,
       },
       {

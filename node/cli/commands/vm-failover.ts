@@ -20,7 +20,7 @@ export const FAILOVER_COMMAND: Command = {
   summary: 'Bring back VMs of a lost host, from their synchronous copies or recovery points',
   about:
     'It says first how much is lost. If its site has a majority, or had two hosts, another host there takes the VM over, which needs --force. ' +
-    'Otherwise a fork starts where the point is: a new VM with the same name, cards and data.',
+    'Otherwise a fork starts where the point is: a new VM with the same name, NICs and data.',
   arguments: [VMS],
   options: [
     {

@@ -21,7 +21,7 @@ export const MACHINE_FLAGS = {
   nic: {
     flags: '--nic <nic>',
     summary:
-      'network card: user; the name of a network, optionally with ,rate=10Mbit; or bridge=NAME, optionally with ,vlan=10 ,trunks=20-29 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6; each kind takes ,model=e1000e',
+      'network interface (NIC): user; the name of a network, optionally with ,rate=10Mbit; or bridge=NAME, optionally with ,vlan=10 ,trunks=20-29 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6; each kind takes ,model=e1000e',
     repeat: true,
   },
   forward: {

@@ -38,17 +38,17 @@ const NONE = 'none'
 export const VM_MACHINE_COMMANDS: readonly Command[] = [
   {
     name: 'vm set',
-    summary: 'Change the memory, CPUs, disks, network cards or name of VMs',
+    summary: 'Change the memory, CPUs, disks, NICs or name of VMs',
     about:
       'The guest gets its new hardware when it starts next, or with --now at once. Disks are numbered from 0, keep their numbers, and never shrink. A VM keeps the layout of its virtual ' +
-      'devices until --machine latest, after which a guest may name its disks and network cards differently.',
+      'devices until --machine latest, after which a guest may name its disks and NICs differently.',
     arguments: [VMS],
     options: [
       memory,
       cpus,
       cpuModel,
       machine,
-      { ...nic, summary: `${nic.summary}; replaces all cards, and \`none\` removes them` },
+      { ...nic, summary: `${nic.summary}; replaces all NICs, and \`none\` removes them` },
       { ...forward, summary: `${forward.summary}; replaces all forwards, and \`none\` removes them` },
       ...DISK_FLAGS,
       ...CONTAINER_FLAGS,
@@ -83,7 +83,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       ['vm set web --add-disk 20GiB --now', 'a second disk, while it runs'],
       ['vm set shop --cdrom ./drivers.iso --now', 'another ISO, while it runs'],
       ['vm set shop --eject', 'take the ISO out, while it runs'],
-      ['vm set web --machine latest', 'to have a screen, a guest agent and disc drives'],
+      ['vm set web --machine latest', 'to have a screen, a guest agent and CD-ROM drives'],
       ['vm set web --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
     ],
     timeout: '30s',
@@ -203,7 +203,7 @@ export async function sendChanges(
     session.list('nic').some((text, at) => at > 0 || text.includes(',address='))
   )
     session.note(
-      `with machine layout 1 or 2 cloud-init sets up cards at the first boot alone: then change them inside ${name} as well`,
+      `with machine layout 1 or 2 cloud-init sets up NICs at the first boot alone: then change them inside ${name} as well`,
     )
   if (atNextStart.includes('disks') && session.text('image') !== undefined)
     session.note(

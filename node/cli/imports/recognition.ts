@@ -64,7 +64,7 @@ async function withFiles(vm: ForeignVm, places: Places): Promise<Source> {
   }
   const missing = new Set(vm.disks.filter(({ file = '' }) => !paths.has(file)))
   for (const { file, isDisc, key } of missing)
-    if (isDisc) vm.leave(key, `its disc ${file} is not in a folder of --disks`)
+    if (isDisc) vm.leave(key, `its ISO file ${file} is not in a folder of --disks`)
   vm.disks = vm.disks.filter((disk) => !(disk.isDisc && missing.has(disk)))
   const disk = vm.disks.find((each) => missing.has(each))
   const lacks =

@@ -236,7 +236,7 @@ async function create(
     value: { ...answered.value, spec: written, leftBehind: left },
   })
   if (session.isText && !spec.runtime && spec.nics.length > 0)
-    session.note('Its cards are at other PCI addresses, so the guest may give them other names.')
+    session.note('Its NICs are at other PCI addresses, so the guest may give them other names.')
   if (session.isText && !order.start)
     session.note(`It is off. Once the original is off too: godwit vm start ${spec.name}`)
   return 0

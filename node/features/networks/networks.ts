@@ -44,7 +44,7 @@ export const NETWORK_HANDLERS = {
     const why = whyNoSubnet(given.subnet)
     if (why !== undefined) refuse({ code: 'USAGE', why: `subnet ${given.subnet}: ${why}` })
     if (['user', 'bridge'].includes(given.name))
-      refuse({ code: 'USAGE', why: `${given.name} is a kind of card: choose another name` })
+      refuse({ code: 'USAGE', why: `${given.name} is a kind of NIC: choose another name` })
     yield* tryToCatchUp(context, 'mesh')
     const { state } = agreement.mesh
     const id = newUlid(ports.clock.wallMs(), ports.dice)

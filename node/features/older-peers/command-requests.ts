@@ -36,7 +36,7 @@ export async function askOlder<Answer>(
     return failed({ code: 'UNSUPPORTED', what: isKnown ? `${method} ${isOlder}` : `the method ${method}` })
   }
   if (refused.code === 'USAGE' && OLDER_CARDS.test(refused.why))
-    return failed({ code: 'UNSUPPORTED', what: `a card of this kind ${isOlder}` })
+    return failed({ code: 'UNSUPPORTED', what: `a NIC of this kind ${isOlder}` })
   const options = unknownOptions(refused)
   if (options === undefined) return undefined
   // An older peer imports an image of the catalog without remembering its defaults.

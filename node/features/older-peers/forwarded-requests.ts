@@ -55,7 +55,7 @@ export function refusesEmptied(method: string, params: unknown): Failure | undef
 
 const WOULD_BE_LOST: Failure = {
   code: 'USAGE',
-  why: 'nothing was changed: a peer with an older godwit drops cards and labels from the changes that it passes on',
+  why: 'nothing was changed: a peer with an older godwit drops NICs and labels from the changes that it passes on',
   next: "the same command on the leader of the VM's site (godwit raft list), or on an upgraded peer",
 }
 

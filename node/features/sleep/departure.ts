@@ -59,7 +59,7 @@ type Wakers = { readonly card: Card | undefined; readonly byPacket: PeerId[]; re
 type Armed = { readonly card?: Card; readonly wakers: readonly PeerId[] }
 
 const NO_WAKER =
-  'no peer could wake it: none is on the network of its card (sleep.interface), and none has a sleep.wakeCommand'
+  'no peer could wake it: none is on the network of its NIC (sleep.interface), and none has a sleep.wakeCommand'
 
 /** Describes the steps that a sleep of this host would take, or fails with the reason why it is refused. */
 export function* foresee(context: Context, does: SleepJob['does']): Routine<string[]> {

@@ -224,7 +224,7 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
   if ((spec.machine ?? 1) === 1 && spec.disks.some(({ slot }) => slot !== undefined))
     refuse({
       code: 'USAGE',
-      why: 'with machine layout 1 disks are neither added nor removed: that would move the network cards of the guest',
+      why: 'with machine layout 1 disks are neither added nor removed: that would move the NICs of the guest',
       next: `godwit vm set ${vm.name} --machine latest`,
     })
   return spec

@@ -117,7 +117,7 @@ export const POINTS = {
     params: named.extend({
       ...CHOICE,
       as: z.string().max(256),
-      isolated: flag.describe('without network cards and cloud-init, to look at it'),
+      isolated: flag.describe('without NICs and cloud-init, to look at it'),
       start: z.boolean().default(true),
     }),
     ...changesVm,

@@ -175,7 +175,7 @@ export function cardsOf({ after, leave, network }: Project, vm: string, services
   for (const service of services) {
     const mode = service.at('network_mode')
     if (mode.kind !== 'absent' && !mode.text()?.startsWith('service:'))
-      leave(mode, 'it has a card of its own, and only its `ports` are opened')
+      leave(mode, 'it has a NIC of its own, and only its `ports` are opened')
     const ports = service
       .at('ports')
       .items()

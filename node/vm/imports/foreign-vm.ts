@@ -80,7 +80,7 @@ export class ForeignVm {
   modelFor(key: string, model: string): (typeof CARD_MODELS)[number] {
     const usual = this.keys['arch'] === 'arm64' ? 'virtio' : 'e1000e'
     if (model.startsWith('virtio')) return 'virtio'
-    if (model !== usual) this.leave(key, `its model (${model}): the card is ${usual}`)
+    if (model !== usual) this.leave(key, `its model (${model}): the NIC is ${usual}`)
     return usual
   }
 }
@@ -88,7 +88,7 @@ export class ForeignVm {
 export const NO_SUCH_SETTING = 'a spec has no such setting'
 export const HOST_DEVICE = 'a device of the old host: name it on the new one, then godwit vm set --device'
 export const OWN_CPU = 'it gets the CPU level of the site; godwit vm set --cpu-model gives it another'
-export const DISCONNECTED = 'the card was disconnected, and is left out'
+export const DISCONNECTED = 'the NIC was disconnected, and is left out'
 
 /** Throws IMAGE_INVALID with an empty path. The code that catches it fills in the name of the file. */
 export function refuse(why: string): never {
@@ -181,7 +181,7 @@ export function specFor(vm: ForeignVm, { keys, links, takenImages }: Choices): T
   const known = new Set(vm.cards.flatMap(namesOf))
   for (const link of links.keys())
     if (!known.has(link))
-      refuse(`--map ${link}: no card is on it; it has ${[...known].join(', ') || 'no card'}`)
+      refuse(`--map ${link}: no NIC is on it; it has ${[...known].join(', ') || 'no NIC'}`)
   return { spec: checkedSpec(written), written, disks, left }
 }
 
@@ -215,6 +215,6 @@ function linkOf(card: ForeignCard, links: Choices['links'], left: LeftBehind[]):
   const to = links.get(name) ?? (kind === 'bridge' ? { kind, bridge: link } : { kind: 'user' })
   if (to['kind'] === 'bridge') return { vlan: name === link ? vlan : undefined, trunks: card.trunks, ...to }
   if (kind === undefined && !links.has(name))
-    left.push({ key, why: `its network "${link}": the card is behind NAT, unless --map names another` })
+    left.push({ key, why: `its network "${link}": the NIC is behind NAT, unless --map names another` })
   return to
 }

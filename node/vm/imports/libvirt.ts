@@ -173,7 +173,7 @@ function addCard(vm: ForeignVm, key: string, card: Element): void {
     kind: bridge ? 'bridge' : type === 'user' ? 'user' : undefined,
     mac: card.get('mac@address'),
     vlan: isTrunk
-      ? vm.leave(`${key}/vlan`, 'a trunk: the card is untagged')
+      ? vm.leave(`${key}/vlan`, 'a trunk: the NIC is untagged')
       : numberIn(`${key}/vlan`, card.get('vlan/tag@id')),
     model: vm.modelFor(key, card.get('model@type') ?? 'rtl8139'),
   })

@@ -12,7 +12,7 @@ const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
     /^(ci[a-z]+|sshkeys|ipconfig\d+|nameserver|searchdomain)$/,
     'the guest keeps what it has written to its disk',
   ],
-  [/\.firewall$/, 'no firewall filters a card on a bridge; a network has rules'],
+  [/\.firewall$/, 'no firewall filters a NIC on a bridge; a network has rules'],
   [/\.(serial|wwn)$/, 'the disk gets another name in /dev/disk/by-id'],
   [/\.iothread$/, 'in an I/O thread QEMU can lose an interrupt when the guest is paused'],
   [/\.(aio|cache|discard|queues|ssd)$/, 'Godwit chooses it'],

@@ -58,7 +58,7 @@ function addCard(vm: ForeignVm, key: string, config: Settings): void {
   card.skip('type')
   const bridge = card.take('bridge')
   const name = `eth${vm.cards.length}`
-  if ((card.take('name') ?? name) !== name) vm.leave(`${key}.name`, `the card is ${name}`)
+  if ((card.take('name') ?? name) !== name) vm.leave(`${key}.name`, `the NIC is ${name}`)
   // Proxmox has written the addresses and gateways into the guest's files. The guest's network would fail to start on a
   // NIC that already had them.
   card.skip('gw', 'gw6')

@@ -72,7 +72,7 @@ function addDisks(vm: ForeignVm, config: Settings, devices: Devices | undefined)
       else if (volume !== 'none')
         vm.leave(
           key,
-          isDisc ? 'its disc: godwit vm set --cdrom inserts one' : 'THE DISK: it is not in the backup',
+          isDisc ? 'its ISO file: godwit vm set --cdrom inserts one' : 'THE DISK: it is not in the backup',
         )
       continue
     }
@@ -137,7 +137,7 @@ function addCard(vm: ForeignVm, key: string, card: Settings): void {
   if (bridge && (vlan ?? trunks) === undefined)
     vm.leave(
       key,
-      `if ${bridge} is VLAN aware, the card had all its tagged VLANs; a router needs \`trunks: 2-4094\``,
+      `if ${bridge} is VLAN aware, the NIC had all its tagged VLANs; a router needs \`trunks: 2-4094\``,
     )
   vm.cards.push({
     key,

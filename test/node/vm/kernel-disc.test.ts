@@ -29,7 +29,10 @@ test('a list of disks without the kernel keeps it in its place', (t) => {
 })
 
 test('a second disc, and too little memory, are refused', (t) => {
-  t.throws(() => specWith({ disks: [IMAGE, CHANGES, KERNEL, KERNEL] }), { any: true, message: /only disc/ })
+  t.throws(() => specWith({ disks: [IMAGE, CHANGES, KERNEL, KERNEL] }), {
+    any: true,
+    message: /only CD-ROM drive/,
+  })
   t.throws(() => specWith({ memoryMiB: 64 }), { any: true, message: /192 MiB/ })
 })
 

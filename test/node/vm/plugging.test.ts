@@ -45,7 +45,7 @@ test('all else is refused with its reason', (t) => {
     [{ disks: [first] }, /disk 2 goes only while the guest is off/],
     [{ disks: [drive, first] }, /order of its disks/],
     [{ disks: [first, drive, { slot: 3, sizeMiB: 1 }] }, /no free port for disk 3/],
-    [{ disks: [first, drive, { ...drive, slot: 1 }] }, /disc drive cannot/],
+    [{ disks: [first, drive, { ...drive, slot: 1 }] }, /CD-ROM drive cannot/],
     [{ nics: [] }, /not changed or removed/],
     [{ nics: [{}, {}, {}] }, /no free port/],
     [{ nics: [{}, { kind: 'bridge', bridge: 'br0' }] }, /bridges/],

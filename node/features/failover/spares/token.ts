@@ -55,7 +55,7 @@ function checkReplaceable(context: Context, host: FoundPeer): void {
     refuse({
       code: 'USAGE',
       why: `${place} is not lost`,
-      next: `join the new box with a plain token, then godwit peer drain ${place} --move-vms`,
+      next: `join the new host with a plain token, then godwit peer drain ${place} --move-vms`,
     })
   if (namesSigners(mesh.state, host.siteId))
     refuse({

@@ -207,5 +207,5 @@ function recoveryOf({ status, vms }: Known, sites: readonly SiteView[]): string 
 function spareFor({ peers }: Known, sites: readonly SiteView[]): string {
   const [host, other] = peers.filter(({ site }) => sites.some(({ name }) => name === site))
   if (host === undefined || other !== undefined || host.vms === 0) return ''
-  return ` For a spare box, type godwit token create --replaces ${placeOf(host)}.`
+  return ` For a spare host, type godwit token create --replaces ${placeOf(host)}.`
 }

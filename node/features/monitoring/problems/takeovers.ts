@@ -42,7 +42,7 @@ export function takeoverText(vms: readonly [TakenVm, ...TakenVm[]], peers: reado
     back && `The old disks are kept on ${back}: ${points} lists them.`,
     away && `The old disks stay on ${away}, and become recovery points on return (${points}).`,
     vms.every(isOnSpare)
-      ? 'The old disks stay in the box that the spare has replaced.'
+      ? 'The old disks stay in the host that the spare has replaced.'
       : 'Nothing moves back by itself.',
   ]
     .filter(Boolean)

@@ -125,7 +125,7 @@ test('a site that is cut off issues its own addresses until they run out, and no
   mesh.run(30_000)
   for (const at of ['bb-1', 'aa-2']) addresses.push(mesh.address(at, must(mesh.add(at)).id))
   t.is(new Set(addresses).size, addresses.length)
-  t.regex(said(mesh.typed('aa-2', 'network.delete', { name: 'shop', force: true })), /has cards of/)
+  t.regex(said(mesh.typed('aa-2', 'network.delete', { name: 'shop', force: true })), /has NICs of/)
 })
 
 test('an address follows its VM, and is free again once its site knows of the deletion', (t) => {
