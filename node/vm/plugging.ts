@@ -8,8 +8,14 @@ import { bootCpus, whyNoGrowth } from './growth.ts'
 import { busOf, modelOf } from './hardware.ts'
 import { isContainer } from './runtimes.ts'
 
-/** The least numbers of ports for NICs and disks in a machine of layout 2 or later. */
-export const PORTS_MIN = { cards: 2, disks: 2 }
+/** The least number of ports for NICs in a machine of layout 2 or later. */
+export const NIC_PORTS_MIN = 2
+
+/**
+ * Returns the least number of ports for disks in such a machine. A CD-ROM drive takes up a port too. The number cannot
+ * be "one more than it has disks", because a live move after a hot-plug has to build the same machine.
+ */
+export const diskPortsMin = ({ machine = 1 }: Pick<VmSpec, 'machine'>): number => (machine >= 5 ? 4 : 2)
 
 export type Plugs = {
   /** The spec of the machine after the hot-plug. A live move builds the same machine from it. */
@@ -91,7 +97,7 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
         why: `disk ${disk.slot} is on SATA, where a guest finds a new disk or size only when it starts`,
       }
   }
-  const portless = added.find(({ slot }) => slot >= Math.max(PORTS_MIN.disks, state.length))
+  const portless = added.find(({ slot }) => slot >= Math.max(diskPortsMin(running), state.length))
   if (portless !== undefined) return { why: `its machine has no free port for disk ${portless.slot}` }
   // The order of the disks must not change, because it assigns each CD-ROM its drive.
   if (own.some(({ slot }, at) => wanted.filter((disk) => !added.includes(disk))[at]?.slot !== slot))
@@ -112,7 +118,7 @@ function whyNoCards(running: VmSpec, { nics }: VmSpec): string | undefined {
   const count = running.nics.length
   if (!areSameCards(nics.slice(0, count), running.nics))
     return 'its NICs can only be added to, not changed or removed'
-  if ((running.machine ?? 1) === 1 || nics.length > PORTS_MIN.cards)
+  if ((running.machine ?? 1) === 1 || nics.length > NIC_PORTS_MIN)
     return 'its machine has no free port for another NIC'
   if (nics.slice(count).some((card) => modelOf(running, card) !== 'virtio'))
     return 'an e1000e NIC cannot be plugged in'

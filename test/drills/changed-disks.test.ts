@@ -57,7 +57,7 @@ test('disks change at the next start and at once, move live, and come back from 
   }
 
   await typed('vm set web --now --disk-size 80MiB --add-disk one --nic user')
-  t.regex((await run('vm set web --now --add-disk 1MiB')).err, /no free port for disk 2/)
+  t.regex((await run(`vm set web --now${' --add-disk 1MiB'.repeat(3)}`)).err, /no free port for disk 4/)
   await mesh.end(spar, 'SIGKILL')
   await mesh.up(spar)
   await typed('vm set web --add-disk two --cdrom one --disk-size 1=3MiB')

@@ -62,6 +62,7 @@ test.serial(
     }
     await boots('installer')
     await typed('vm set shop --eject')
+    await typed('vm set shop --add-disk 4MiB --now')
     await boots('guest')
     await mesh.end(spar, 'SIGKILL')
     await mesh.up(spar)

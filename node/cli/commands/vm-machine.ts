@@ -80,7 +80,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
     examples: [
       ['vm set web --memory 4GiB --cpus 2', 'for its next start'],
       ['vm set web --disk-size 40GiB --add-disk 100GiB', 'a larger first disk, and one more'],
-      ['vm set web --add-disk 20GiB --now', 'a second disk, while it runs'],
+      ['vm set web --add-disk 20GiB --now', 'one more disk, while it runs'],
       ['vm set shop --cdrom ./drivers.iso --now', 'another ISO, while it runs'],
       ['vm set shop --eject', 'take the ISO out, while it runs'],
       ['vm set web --machine latest', 'to have a screen, a guest agent and CD-ROM drives'],

@@ -68,3 +68,19 @@ test('from layout 5 on the spec of a running guest counts the CPUs that were plu
 test('an ejected disc changes its drive and no disk', (t) => {
   t.like(plugs({ disks: [first, { ...drive, ejected: true }] }), { changes: [], slots: [2] })
 })
+
+test('from layout 5 on a guest with a disk and a CD-ROM drive can get two more disks', (t) => {
+  const add = (machine: number, ...slots: number[]): object => {
+    const started = { ...running, machine, disks: [first, { ...drive, slot: 1 }] }
+    const disks = [...started.disks, ...slots.map((slot) => ({ slot, sizeMiB: 1 }))]
+    return plugsFor(
+      vmSpec.parse(started),
+      vmSpec.parse({ ...started, disks }),
+      [system ?? GAP, disc ?? GAP],
+      [],
+    )
+  }
+  t.like(add(5, 2, 3), { slots: [2, 3] })
+  t.like(add(5, 2, 3, 4), { why: 'its machine has no free port for disk 4' })
+  t.like(add(4, 2), { why: 'its machine has no free port for disk 2' })
+})

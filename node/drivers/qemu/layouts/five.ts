@@ -3,6 +3,7 @@
  *
  *   the CPU   under KVM tells the guest's kernel which vCPUs are not running, so that it does not spin on them
  *   NICs      have receive queues of 1,024 entries. A virtio NIC on a bridge has a queue for each boot CPU (buses.ts)
+ *   disks     have at least four ports instead of two, for hot-plugging (node/vm/plugging.ts)
  */
 import type { Accelerator, MachinePaths, QemuMachine } from '../machine.ts'
 import { layoutFour } from './four.ts'

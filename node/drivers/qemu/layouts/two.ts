@@ -18,7 +18,7 @@ import { macOf } from '../../../vm/mac.ts'
 import { cidataBlock, diskBlock, escaped, firmwareBlocks, INPUT_USB, netdev } from './parts.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
-import { PORTS_MIN } from '../../../vm/plugging.ts'
+import { diskPortsMin, NIC_PORTS_MIN } from '../../../vm/plugging.ts'
 import { cardDevice, controllers, discDevice, diskDevice, queuesOf, seedDevice } from './buses.ts'
 
 /**
@@ -102,8 +102,8 @@ function ports({ disks, spec }: QemuMachine, { cloudInit }: MachinePaths): strin
     const numbers = `chassis=${number},slot=${number},io-reserve=0`
     return ['-device', `pcie-root-port,id=${id},bus=pcie.0,${address}${first},${numbers}`]
   }
-  const cards = Math.max(PORTS_MIN.cards, spec.nics.length)
-  const drives = Math.max(PORTS_MIN.disks, disks.length, spec.disks.length)
+  const cards = Math.max(NIC_PORTS_MIN, spec.nics.length)
+  const drives = Math.max(diskPortsMin(spec), disks.length, spec.disks.length)
   return [
     ...Array.from({ length: cards }, (_, at) => port(`nic-port${at}`, 1 + DISKS_MAX + at, SLOT.cards, at)),
     ...Array.from({ length: drives }, (_, at) => port(`disk-port${at}`, 1 + at, SLOT.disks, at)),
