@@ -1,5 +1,5 @@
 /** `--cdrom ./debian.iso`: imports a file or a URL as the image `debian.iso`, and puts that image into the drive. */
-import { statSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { JOB_TIMEOUT, START_MS } from './commands/job.ts'
@@ -20,9 +20,11 @@ export function typedIsos(session: Session): Iso[] {
   const single = session.text('cdrom')
   return (single === undefined ? session.list('cdrom') : [single]).flatMap((typed) => {
     if (IS_URL.test(typed)) return { typed, name: imageNameOf(typed.replace(/[?#].*/, '')), bytes: 1 }
-    const found = statSync(resolve(session.io.cwd, typed), { throwIfNoEntry: false })
+    const path = resolve(session.io.cwd, typed)
+    // The name of an image has to work also in a folder that this user may not read, where `statSync` throws.
+    const found = existsSync(path) ? statSync(path) : undefined
     if (found?.isDirectory() === false) return { typed, name: imageNameOf(typed), bytes: found.size }
-    return IS_PATH.test(typed) ? usage(`--cdrom ${typed}: there is no such file`) : []
+    return IS_PATH.test(typed) ? usage(`--cdrom ${typed}: there is no such file that you may read`) : []
   })
 }
 
@@ -78,5 +80,5 @@ function imageNameOf(path: string): string {
   const stem = basename(path.toLowerCase(), SUFFIX)
     .replaceAll(/[^a-z0-9._]+/g, '-')
     .replace(/^[._-]+/, '')
-  return (stem.slice(0, NAME_LENGTH_MAX - SUFFIX.length) || 'disc') + SUFFIX
+  return (stem.slice(0, NAME_LENGTH_MAX - SUFFIX.length) || 'cdrom') + SUFFIX
 }

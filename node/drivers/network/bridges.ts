@@ -3,7 +3,7 @@
  * missing. QEMU's bridge helper enforces the file for an unprivileged peer, and this code enforces it for a peer that
  * runs as root.
  */
-import { existsSync, readdirSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { appendFile, mkdir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -52,10 +52,13 @@ export async function allowBridges(
 }
 
 /** Returns the bridges that guests may not join, or an empty list if this user cannot read bridge.conf. */
-export function deniedBridges(bridges: readonly string[]): string[] {
-  const text = textOf(BRIDGE_CONF, 'utf8')
-  const isUnreadable = text === '' && existsSync(BRIDGE_CONF) && process.getuid?.() !== 0
-  return isUnreadable ? [] : bridges.filter((bridge) => !isAllowed(text, bridge))
+export function deniedBridges(bridges: readonly string[], file: string = BRIDGE_CONF): string[] {
+  try {
+    const text = readFileSync(file, 'utf8')
+    return bridges.filter((bridge) => !isAllowed(text, bridge))
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'ENOENT' ? [...bridges] : []
+  }
 }
 
 /**

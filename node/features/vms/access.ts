@@ -139,7 +139,8 @@ export function ticketFor(
     return `${sites[peers[id]?.site ?? '']?.name ?? siteName}/${nameOfPeer(context, id)}`
   }
   const startedAt = context.vms.startedAt(vm.id)
-  const mayBeBooting = startedAt !== undefined && ports.clock.wallMs() - Date.parse(startedAt) < GUEST_BOOT_MS
+  const mayBeBooting =
+    startedAt !== undefined && Math.abs(ports.clock.wallMs() - Date.parse(startedAt)) < GUEST_BOOT_MS
   return {
     ...(mayBeBooting && { mayBeBooting }),
     peer,

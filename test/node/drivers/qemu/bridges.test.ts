@@ -5,7 +5,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import test from 'ava'
-import { allowBridges, checkBridges } from '../../../../node/drivers/network/bridges.ts'
+import { allowBridges, checkBridges, deniedBridges } from '../../../../node/drivers/network/bridges.ts'
 import { trafficOf } from '../../../../node/drivers/qemu/guest-traffic.ts'
 import { netdev } from '../../../../node/drivers/qemu/layouts/parts.ts'
 import { folderOf } from '../../../storage/folder.ts'
@@ -30,6 +30,14 @@ test("root's peer allows the bridges of its configuration, once", async (t) => {
   t.is(await readFile(file, 'utf8'), 'allow all\n')
   await allowBridges(['br0'], (text) => notes.push(text), join(file, 'below-a-file'))
   t.regex(notes.at(-1) ?? '', /cannot be written/)
+})
+
+test('a missing bridge.conf denies all bridges, and one that cannot be read denies none', async (t) => {
+  const file = join(await folderOf(t), 'bridge.conf')
+  t.deepEqual(deniedBridges(['br0'], file), ['br0'])
+  await writeFile(file, 'allow br0\n')
+  t.deepEqual(deniedBridges(['br0', 'br1'], file), ['br1'])
+  t.deepEqual(deniedBridges(['br0'], join(file, 'below-a-file')), [])
 })
 
 test('a start on a bridge that QEMU may not join names the line and the file', async (t) => {
