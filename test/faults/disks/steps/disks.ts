@@ -1,7 +1,7 @@
 /** Steps in the life of one VM on one host: it writes, is merged, restarts, and gets other disks or another pool. */
 import { checkExport, checkPoint, checkSnapshots } from '../exports.ts'
 import type { Guest } from '../guest.ts'
-import { busily, createVm, deleteGuest, makeRoom, poolOf, putInPool } from '../guests.ts'
+import { busily, createVm, deleteGuest, importImage, makeRoom, poolOf, putInPool } from '../guests.ts'
 import { exactly } from '../history.ts'
 import { perhapsInMerge, readThroughMerge } from '../merges.ts'
 import { type Disks, MIB, resized } from '../sectors.ts'
@@ -112,6 +112,22 @@ export const DISK_STEPS: Steps = {
       await change(world, guest, flags, (disks) =>
         last > 0 ? disks : [...disks, new Uint32Array(mib * MIB)],
       )
+    },
+  },
+  eject: {
+    uses: ['vm.set', 'vm.plug'],
+    // The step has a VM of its own, because the other steps expect no CD-ROM drive.
+    async run(world, other) {
+      await makeRoom(world, other)
+      const guest = await createVm(world)
+      const first = await importImage(world)
+      const second = world.dice.pick([...world.images.keys()])
+      await change(world, guest, `--cdrom ${first}`, (disks) => disks)
+      for (const flags of ['--eject --now', `--cdrom ${second} --now`]) {
+        await change(world, guest, flags, (disks) => disks)
+        await checkExport(world, guest)
+      }
+      await deleteGuest(world, guest)
     },
   },
   'change-pool': {
