@@ -70,7 +70,7 @@ function whyNotImage(
   const { image, slot } = disk
   if (disk.media === 'cdrom' && sharesKernel(spec))
     return {
-      why: 'only a small VM has a disc, its kernel, and it stays a small VM: a host does not mount what another kernel has written',
+      why: 'only a small VM has a CD-ROM drive, for its kernel, and it stays a small VM: a host does not mount what another kernel has written',
       next: `godwit vm show ${spec.name}`,
     }
   if (

@@ -74,7 +74,7 @@ test('a bridge is mapped with its VLANs, or one VLAN of it', (t) => {
     translated(till(), links).spec.nics.map((nic) => `${nic.bridge ?? nic.kind}.${nic.vlan ?? ''}`)
   t.deepEqual(cards({ vmbr0: bridge, vmbr1: { kind: 'none' } }), ['br0.20'])
   t.deepEqual(cards({ 'vmbr0.20': bridge, vmbr1: { kind: 'user' } }), ['br0.', 'user.'])
-  t.throws(() => cards({ vmbr9: bridge }), { message: /no card is on it/ })
+  t.throws(() => cards({ vmbr9: bridge }), { message: /no NIC is on it/ })
 })
 
 test('a Proxmox container has room for its saved mounts, and replaces no image', (t) => {
