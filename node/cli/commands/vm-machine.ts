@@ -254,11 +254,15 @@ async function plugged(
   const { keys } = await session
     .get('vm.plug', { name: id, keys: asked }, session.timeoutOr(PLUG_MS))
     .catch((error: unknown) => {
-      if (atNextStart.length > 0)
-        session.note(
-          `the spec is changed, and ${name} gets it at its next start; \`godwit vm set ${name} --now\` tries again`,
-        )
-      throw error
+      if (atNextStart.length === 0) throw error
+      session.note(
+        `the spec is changed, and ${name} gets it at its next start; \`godwit vm set ${name} --now\` tries again`,
+      )
+      const failure = failureOf(error)
+      if (failure.code !== 'PEER_UNREACHABLE' || failure.effect !== 'none') throw error
+      // The failure would say that nothing was changed, which is true only of this second request.
+      const { effect: _, ...unreachable } = failure
+      throw new GodwitError(unreachable)
     })
   const waiting = atNextStart.filter((key) => !keys.includes(key))
   return { ...changed, value: { ...changed.value, atOnce: [...atOnce, ...keys], atNextStart: waiting } }
