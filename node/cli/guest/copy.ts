@@ -53,8 +53,10 @@ async function copyIn(session: Session, ask: Ask, typed: string): Promise<number
  * The flag S leaves the targets of symbolic links within a folder unchanged.
  */
 function renameTo(name: string): string[] {
-  // The tar of macOS and Windows is bsdtar, in whose replacements ~ stands for the match.
-  if (process.platform !== 'linux') return ['-s', `,^[^/]*,${name.replaceAll(/[\\~]/g, '\\$&')},S`]
+  // The tar of macOS and Windows is bsdtar, in whose replacements ~ stands for the match. Its delimiter cannot be
+  // escaped, so it is a control character.
+  if (process.platform !== 'linux')
+    return ['-s', ['', '^[^/]*', name.replaceAll(/[\\~]/g, '\\$&'), 'S'].join('\u0001')]
   return ['--transform', `s,^[^/]*,${name.replaceAll(/[\\&,]/g, '\\$&')},S`]
 }
 
