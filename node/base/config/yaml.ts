@@ -52,6 +52,8 @@ type Source = Omit<Parse<z.ZodType>, 'schema' | 'within'>
 export type YamlDocument = {
   /** The document's parsed value, which `check` and `keepSpelling` change in place. */
   readonly value: unknown
+  /** Returns the value as YAML itself reads it, in which an unquoted `010` is always the number 10. */
+  withoutSpelling(): unknown
   /** Validates the part at `at`. Where the schema expects text, an unquoted value is the text that was typed. */
   check<S extends z.ZodType>(schema: S, at?: Path): Checked<z.output<S>>
   /**
@@ -113,6 +115,7 @@ export function readYaml(parse: Source, documentsMax: number): Outcome<YamlDocum
     if (!read.ok) return read
     documents.push({
       value: read.value,
+      withoutSpelling: (): unknown => document.toJS({ maxAliasCount: -1 }),
       check(schema, at = []) {
         keepAsTyped(document, read.value, schema, at, 'all')
         const checked = checkValue(schema, valueAt(read.value, at), parse)
@@ -242,6 +245,8 @@ function keepAsTyped(
     // Some schemas convert a number to text themselves, because programs and stored documents also send numbers.
     const isText = read.success ? read.data === printed : read.error.issues.some(wantsText)
     const typed = isText ? typedAt(document, [...path, key]) : undefined
+    // A valid number stays a number if its spelling would be refused as text, as the VLAN `010` would.
+    if (read.success && !z.safeParse(inner, typed).success) continue
     const isRespelled = typed !== printed || value === null
     if (typed !== undefined && (isRespelled || (which === 'all' && !read.success)))
       Reflect.set(parent, key, typed)

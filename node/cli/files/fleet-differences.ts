@@ -8,6 +8,8 @@ import type { Difference } from './entry.ts'
 import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { unless } from '../failures.ts'
+import { valueAt } from '../../base/config/yaml.ts'
+import type { Source } from './documents.ts'
 
 /**
  * Returns the differences between two drafts of a fleet's revision. Sealed secrets and the waves of the rollout are
@@ -32,6 +34,28 @@ export function changesSince(before: Draft | undefined, after: Draft): Differenc
     ...differences(ids(before), ids(after), 'image').filter(({ file }) => file !== null),
     ...grouped(rows),
   ]
+}
+
+/**
+ * Returns whether the files say the same as a revision, apart from the spelling of unquoted values. Revisions of
+ * release 0.2.0 have 10 and true where a file has `010` and `True`. Such a file must not start a rollout by itself,
+ * because a rollout restarts VMs and replaces their system disks.
+ */
+export function saysTheSame(before: Draft | undefined, after: Draft, source: Source): boolean {
+  const isOfVms = valueAt(source.value, ['vm']) !== undefined
+  const template = isOfVms
+    ? spelledAs(before?.template, after.template, source.withoutSpelling())
+    : after.template
+  return changesSince(before, { ...after, template: template as Draft['template'] }).length === 0
+}
+
+/** Returns `typed` with the published value in each place where YAML's own reading, `parsed`, equals that value. */
+function spelledAs(published: unknown, typed: unknown, parsed: unknown): unknown {
+  if (typeof typed !== 'object' || typed === null) return published === parsed ? published : typed
+  const inner = (value: unknown, key: number | string): unknown =>
+    spelledAs(valueAt(published, [key]), value, valueAt(parsed, [key]))
+  if (Array.isArray(typed)) return typed.map((value, index) => inner(value, index))
+  return Object.fromEntries(Object.entries(typed).map(([key, value]) => [key, inner(value, key)]))
 }
 
 /** Trims a difference between multi-line texts to the range from the first differing line to the last. */

@@ -19,7 +19,7 @@ import { fetchRevision, isUnvouched, publishRevision, type ReadFleet, readFleet 
 import { awaitRollout } from '../waits/rollout.ts'
 import { mistake, type Source } from './documents.ts'
 import type { Difference } from './entry.ts'
-import { changesSince, driftOf } from './fleet-differences.ts'
+import { changesSince, driftOf, saysTheSame } from './fleet-differences.ts'
 import {
   blame,
   columnsOf,
@@ -126,9 +126,11 @@ async function plan(world: World, all: Written): Promise<Plan> {
   const changed = members.flatMap(({ changes, site }) => (changes > 0 && prune.includes(site) ? site : []))
   if (changed.length > 0)
     notes.push(`VMs that were changed there are released, and run on: ${listed(changed)}`)
-  const changes = [...changesSince(current, draft), ...ofSites(prune, 'change', 'state', 'pruned')]
+  const edits = changesSince(current, draft)
+  const changes = [...edits, ...ofSites(prune, 'change', 'state', 'pruned')]
+  const isRespelled = edits.length > 0 && !session.has('republish') && saysTheSame(current, draft, all.source)
   const found: Difference[] = [
-    ...drift.map((each) => withOutlook(each, written, changes.length > 0)),
+    ...drift.map((each) => withOutlook(each, written, isRespelled ? prune.length > 0 : changes.length > 0)),
     ...ofSites(absent, 'skipped', 'not in the mesh yet'),
   ]
   changes.push(
@@ -145,12 +147,16 @@ async function plan(world: World, all: Written): Promise<Plan> {
     },
   })
   if (!session.has('republish')) {
-    if (changes.length === 0) {
+    if (changes.length === (isRespelled ? edits.length : 0)) {
+      if (isRespelled)
+        notes.push(
+          `the VMs have another spelling of ${listed(edits.map(({ key }) => key))}: to roll out the file's, put the value in quotes`,
+        )
       if (candidate !== undefined)
         notes.push(`revision ${candidate.number} is ${status?.state}: godwit fleet status ${name}`)
       return { read, differences: found, notes, apply: undefined, ...(candidate && wait(candidate.number)) }
     }
-    const undone = base.newest === 0 ? undefined : await undoneRevision(world, draft, current)
+    const undone = base.newest === 0 ? undefined : await undoneRevision(world, draft, current, all.source)
     if (undone !== undefined) {
       notes.push(
         `revision ${undone} was withdrawn or rolled back: change the files, or try it again with apply --republish`,
@@ -337,14 +343,15 @@ async function undoneRevision(
   { session }: World,
   draft: Draft,
   current: Revision | undefined,
+  source: Source,
 ): Promise<number | undefined> {
   const history = await session.get('fleet.history', { name: draft.fleet })
   const last = Math.max(
     0,
     ...history.flatMap(({ restores, revision }) => (restores === null ? revision : [])),
   )
-  if (last === 0 || last === current?.number || changesSince(current, draft).length === 0) return undefined
-  return changesSince((await fetchRevision(session, draft.fleet, last)).revision, draft).length === 0
+  if (last === 0 || last === current?.number || saysTheSame(current, draft, source)) return undefined
+  return saysTheSame((await fetchRevision(session, draft.fleet, last)).revision, draft, source)
     ? last
     : undefined
 }

@@ -50,3 +50,8 @@ test('a null that may stand for no value is refused', async (t) => {
   for (const text of ['dataDir: null', 'labels: { a: ~ }', '{ "labels": { "a": null } }'])
     t.like(await parseConfig(Buffer.from(text), 'a.yaml'), { ok: false }, text)
 })
+
+test('a VLAN with a leading zero stays a number', (t) => {
+  const text = 'name: app\ndisks: [{ image: box }]\nnics: [{ kind: bridge, bridge: br0, trunks: 010 }]'
+  t.like(must(parseSpec(text, 'a.yaml')), { nics: [{ trunks: '10' }] })
+})

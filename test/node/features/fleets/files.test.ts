@@ -252,3 +252,17 @@ longSerial('a site that is cut off is named, and the rest is applied', async (t)
   )
   await run(t, 'apply -f two.yaml', 7, /vm bb\/two: unreachable/, /3 unreachable, 1 created/)
 })
+
+test.serial('the spelling of an unquoted value starts no rollout by itself', async (t) => {
+  const vm = 'vm: { memory: 64, disks: [{ image: base }] }\nupdate: { maxFailed: VALUE }'
+  const spell = (value: string) =>
+    write('spelt.yaml', `fleet: spelt\nsites: [aa]\n${vm.replace('VALUE', value)}`)
+  spell('10')
+  await run(t, 'apply -f spelt.yaml')
+  spell('010')
+  await run(t, 'apply -f spelt.yaml', 0, /1 unchanged/, /another spelling of update.maxFailed/)
+  for (const value of ['"010"', '011']) {
+    spell(value)
+    await run(t, 'diff -f spelt.yaml --detailed-exitcode', 20)
+  }
+})
