@@ -99,7 +99,8 @@ class Shops {
 
   async plugs(name: string, token: Token): Promise<{ box: SimHost; joined: Outcome<undefined> }> {
     const box = this.cluster.add({ ...this.cluster.host('shop-1').terms, name, ...realKeys(name) })
-    box.abilities = ABILITIES
+    // The box has no memory for new VMs, so whatever comes back on it has to use the reserve.
+    box.abilities = { ...ABILITIES, reservedMemoryMiB: 4_096 }
     const joined = await this.terminals.wait<Outcome<undefined>>((done) =>
       this.cluster.joinWith(box, token, { unanswered: [] }, done),
     )

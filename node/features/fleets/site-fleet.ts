@@ -196,7 +196,7 @@ function* perform(own: Memory, step: Step, fleet: SiteFleet): Routine {
   const params = {
     spec: { ...target.spec, name: nameOf(fleet.name, index), disks: disksOf(target.spec, index) },
     start: !isSpare,
-    isReturning: hasLostHost(context),
+    mayUseReserve: hasLostHost(context),
     dryRun: false,
   }
   const images = target.images.map((each) => ({ ...each, name: each.image }))

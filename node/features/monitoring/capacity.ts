@@ -18,7 +18,7 @@ import { floorTo, HOST, type Measure } from '../../rpc/history-tiers.ts'
 import type { CapacityView } from '../../rpc/operations/sites.ts'
 import type { SeriesView } from '../../rpc/views.ts'
 import { demandOf, hostLoads } from '../../state/capacity.ts'
-import { isResting } from '../../state/sleep.ts'
+import { abilitiesAsleep, isResting } from '../../state/sleep.ts'
 import { askSite, findSite, type Site } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { canAsk, nameOfPeer } from '../../toolkit/lookup.ts'
@@ -138,14 +138,23 @@ function commandFor(vm: string, { finding, resource, suggested }: Habit): string
 
 /**
  * Forecasts the memory and disk sizes that are committed to VMs. Placement counts these sizes, so the site accepts no
- * further VM once they reach its capacity.
+ * further VM once they reach its capacity, less the memory that its hosts keep for themselves.
  */
-function* promised({ agreement, config }: Context, { days }: History): Generator<void, Row[]> {
+function* promised({ agreement, config, observation }: Context, { days }: History): Generator<void, Row[]> {
   const { state } = agreement.site
   const { siteName: name } = config.identity
-  const hosts = hostLoads(state).filter(
-    ({ capacity }) => capacity.driver !== 'none' && capacity.memoryMiB > 0,
-  )
+  const hosts = hostLoads(state)
+    .filter(({ capacity }) => capacity.driver !== 'none' && capacity.memoryMiB > 0)
+    .map(({ capacity, committed, id }) => {
+      const { reservedMemoryMiB = 0 } =
+        observation.sample(id)?.sample.abilities ?? abilitiesAsleep(state, id) ?? {}
+      // Existing VMs may use a host's reserve, which takes no room from the other hosts.
+      const memoryMiB = Math.max(
+        capacity.memoryMiB - reservedMemoryMiB,
+        Math.min(committed.memoryMiB, capacity.memoryMiB),
+      )
+      return { id, committed, capacity: { ...capacity, memoryMiB } }
+    })
   yield
   const recorded = hosts.reduce<SeriesView>((sum, { id }) => joined(sum, days.get(id) ?? {}), {}).memory ?? []
   const vms = [...days].flatMap(([id, { memory: ran = [] }]) =>

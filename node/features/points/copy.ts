@@ -111,11 +111,12 @@ export function* createFrom(
   job.phase('starting')
   yield* recordProposal(context, job, isDrill ? 'drill' : 'disks', as, point)
   const { id } = yield* withWake(context, function* () {
-    if (isTwin) {
-      const twin = yield* attempt(askHere(context, 'vm.create-from', { ...terms, twinOf: point.vm }))
-      // A leader of an older release does not know twins (a VM and the VMs that replace it), so the request is repeated
-      // without `twinOf` and the VM gets an ordinary id.
-      if (twin.ok || twin.failure.code !== 'UNSUPPORTED') return must(twin)
+    if (isTwin || isDrill) {
+      const purpose = isTwin ? { twinOf: point.vm } : { isDrill: true }
+      const created = yield* attempt(askHere(context, 'vm.create-from', { ...terms, ...purpose }))
+      // A leader of an older release refuses these keys, so the request is repeated without them. Such a leader gives
+      // a twin an ordinary id, and ignores the memory that hosts keep for themselves.
+      if (created.ok || created.failure.code !== 'UNSUPPORTED') return must(created)
     }
     return yield* askHere(context, 'vm.create-from', terms)
   })

@@ -69,8 +69,11 @@ type Order = {
    */
   readonly replaces?: VmId | undefined
   readonly twinOf?: VmId | undefined
-  /** Whether a fleet creates the VM in place of a lost one. */
-  readonly isReturning?: boolean | undefined
+  /**
+   * Whether the VM may use the memory that its host keeps for itself. That holds for the VM of a drill, and for a VM that
+   * a fleet creates in place of a lost one.
+   */
+  readonly mayUseReserve?: boolean | undefined
   readonly start: boolean
   readonly dryRun?: boolean
   readonly queued?: Ticket | undefined
@@ -109,13 +112,13 @@ export const VM_CREATION = {
   },
 
   *'vm.create-from'(context, call) {
-    const { disks, host, origin, replaces, spec, start, twinOf } = call.params
+    const { disks, host, isDrill, origin, replaces, spec, start, twinOf } = call.params
     yield* committedAtLeader(context, call)
     const [unknown] = unsupportedIn({ spec })
     if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
     const images = disks.map((disk) => ({ ...disk, dataBytes: 0 }))
     const order = { disks: images, origin, preferred: host, replaces, start, twinOf }
-    return yield* create(context, { ...order, spec: () => specOf({ spec }) })
+    return yield* create(context, { ...order, mayUseReserve: isDrill, spec: () => specOf({ spec }) })
   },
 } satisfies Handlers
 
@@ -127,11 +130,11 @@ export function* createNew(
     dryRun,
     extendsRule,
     host,
-    isReturning,
+    mayUseReserve,
     queued,
     spec: written,
     start,
-  }: Params<'vm.create'> & Pick<Order, 'isReturning' | 'queued'>,
+  }: Params<'vm.create'> & Pick<Order, 'mayUseReserve' | 'queued'>,
   ofOthers: readonly SiteImage[],
   id?: VmId,
 ): Routine<Created> {
@@ -156,7 +159,7 @@ export function* createNew(
   return yield* create(context, {
     id,
     dryRun,
-    isReturning,
+    mayUseReserve,
     queued,
     start,
     preferred,
@@ -245,11 +248,11 @@ function* chooseHost(context: Context, order: Order, { id, ...vm }: NewVm, hosts
   const { preferred, replaces } = order
   const mesh = context.agreement.mesh.state
   const isFailover = replaces !== undefined
-  const isReturning = isFailover || order.twinOf !== undefined || order.isReturning === true
+  const mayUseReserve = isFailover || order.twinOf !== undefined || order.mayUseReserve === true
   const demand = requestOf(vm)
   const request = {
     ...demand,
-    ...(!isReturning && { addedMemoryMiB: demand.memoryMiB }),
+    ...(!mayUseReserve && { addedMemoryMiB: demand.memoryMiB }),
     id: replaces ?? id,
     following: isFailover ? tiedAt(mesh, homeOf(mesh, replaces).site) : [],
     isHostNamed: order.required !== undefined,

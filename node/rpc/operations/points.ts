@@ -257,6 +257,8 @@ export const POINT_QUESTIONS = {
       replaces: vm.optional(),
       /** The VM whose machine identity the new VM shares (node/vm/twins.ts). */
       twinOf: vm.optional(),
+      /** Whether the VM only tests a recovery, and may thus use the same memory as a real recovery. */
+      isDrill: z.boolean().optional(),
     }),
     answer: z.object({ id: z.string(), name: z.string(), host: z.string(), epoch: z.string() }),
     askers: 'site',
