@@ -199,7 +199,7 @@ test('alert test tells the result of each target, and exits with 0 only if all h
   }
   const slack = { GODWIT_ALERTS_SLACK: `http://${good.host}/hunter2` }
   const rows: [variables: Record<string, string>, exit: number, said: RegExp][] = [
-    [{}, 2, /quay has no target for alerts/],
+    [{}, 2, /quay has no target for alerts[^]*alerts.mailTo and alerts.mailServer/],
     [slack, 0, /alerts.slack +arrived/],
     [
       { ...slack, GODWIT_ALERTS_NTFY: `http://${bad.host}/hunter2` },
