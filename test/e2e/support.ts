@@ -36,6 +36,8 @@ import type { StatusView } from '../../node/rpc/views.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
 
 export const LAUNCHER = join(import.meta.dirname, '../../node/godwit.js')
+/** The folder of a `skopeo` that keeps peers from public registries, which `run` asks for an image that the mesh lacks. */
+export const GUARDS = join(import.meta.dirname, '../lab/guards')
 /** node/godwit.js adds this to `up` by itself; test/faults/launcher.mjs does not. */
 const LEAN = ['--max-semi-space-size=2']
 /** What waits for a step of a mesh: many times what it takes on an idle machine. The long tier may run beside other work for hours. */
@@ -293,7 +295,7 @@ export class Mesh {
     stdio: 'pipe' | ['ignore', number, number],
     env: NodeJS.ProcessEnv = process.env,
   ): ChildProcess {
-    const child = spawn(program, args, { stdio, env })
+    const child = spawn(program, args, { stdio, env: { ...env, PATH: `${GUARDS}:${env['PATH']}` } })
     this.#children.add(child)
     child.once('close', () => this.#children.delete(child))
     return child
