@@ -277,11 +277,11 @@ export class Group<State, Command> {
   }
 
   /** Returns the answer that the log would give to a command now. The command is applied to a copy of the state. */
-  rehearse(command: Command): Outcome<unknown> {
+  rehearse(command: Command, state: State = this.state): Outcome<unknown> {
     const codec = this.#machine.command
     const tooNew = this.lacks(levelOf(codec, codec.encode(command)))
     if (tooNew !== undefined) return failed(tooNew)
-    return this.#machine.apply(structuredClone(this.state), command, this.level, this.#state.envelope.clockMs)
+    return this.#machine.apply(structuredClone(state), command, this.level, this.#state.envelope.clockMs)
   }
 
   change(change: ConfigurationChange, done: Done<void>): void {

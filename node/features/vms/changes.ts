@@ -1,7 +1,7 @@
 /** Changes the spec of a VM that stays on its host. */
 import type { DiskState } from '../../../protocols/disk-state.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { POINTS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
+import { CHANGED_SPECS, POINTS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine, sleep } from '../../base/routine.ts'
@@ -13,6 +13,7 @@ import { missingDependency, renamedInDependents } from '../../state/dependencies
 import type { Ticket } from '../../state/queue.ts'
 import { overQuota } from '../../state/quotas.ts'
 import { whyNoReplicas } from '../../state/replica-targets.ts'
+import { busy, nameTaken } from '../../state/site-commands/checks.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { whyNotHeld } from '../../state/volumes.ts'
@@ -283,7 +284,10 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   } as const
   if (!params.dryRun) return { answer, command }
   refuseIf(whyNoAddresses(context, { ...vm, spec: text }))
-  must(agreement.site.rehearse(command))
+  // The log's remaining checks are called directly. A rehearsal would parse every spec of a large site again.
+  refuseIf(agreement.site.lacks(isAsked ? RENAMED_DEPENDENCIES : CHANGED_SPECS))
+  if (vm.move !== undefined) must(busy(vm))
+  refuseIf(nameTaken(agreement.site.state, id, spec.name))
   return { answer }
 }
 

@@ -1,6 +1,7 @@
 /** The leader of 256 hosts and 4,000 VMs with rules: one simulated peer, whose handlers see larger logs, and hosts that answer at once. */
 import { type Routine, Runner } from '../../../node/base/routine.ts'
 import type { Params, RequestName } from '../../../node/rpc/operations.ts'
+import type { SiteCommand } from '../../../node/state/site-machine.ts'
 import type { SiteVm } from '../../../node/state/site.ts'
 import { CPU_LEVELS } from '../../../node/vm/cpu-levels.ts'
 import type { Rules } from '../../../node/vm/placement-rules.ts'
@@ -97,6 +98,7 @@ export class LargeSite {
       vlans: [],
     }
     const sample = { ...seen, sample: { ...seen?.sample, abilities } }
+    const state = { ...agreement.site.state, hosts, vms } as typeof agreement.site.state
     this.#context = {
       ...real,
       // No answer is kept for the next request.
@@ -108,7 +110,10 @@ export class LargeSite {
       rpc: overlaid(rpc, { call }),
       agreement: overlaid(agreement, {
         mesh: overlaid(agreement.mesh, { state: { ...agreement.mesh.state, peers } }),
-        site: overlaid(agreement.site, { state: { ...agreement.site.state, hosts, vms } }),
+        site: overlaid(agreement.site, {
+          state,
+          rehearse: (command: SiteCommand) => agreement.site.rehearse(command, state),
+        }),
       }),
       observation: overlaid(observation, {
         sample: () => sample,
