@@ -2,7 +2,9 @@
  * `fleet rollback`: withdraws the revision that is being rolled out, or publishes the content of an earlier stable
  * revision under a new number.
  */
+import { refuse } from '../../protocols/outcome.ts'
 import { listed } from '../base/text.ts'
+import { isOfHosts, UNSIGNED } from '../features/fleets/rules/host-terms.ts'
 import { draftFrom, isWithdrawal, targetOf } from '../features/fleets/rules/rollback.ts'
 import { planRevision } from '../features/fleets/rules/waves.ts'
 import { keyFileOf } from './credentials/key-file.ts'
@@ -58,10 +60,12 @@ async function restore(session: Session, name: string, restores: number): Promis
   if (added.length > 0)
     session.warn([`revision ${restores} has no row for ${listed(added)}; VMs there run on as they are`])
   const plan = `revision ${restores} as revision ${planned.number}, which changes ${listed(changed) || 'no site'}`
-  if (!session.has('dryRun')) {
+  const { candidate, newest, stable } = fleet.base
+  const order = { name, to: restores, ifBase: { candidate, newest, stable } }
+  if (isOfHosts(planned) && keyFileOf(session) === undefined) refuse(UNSIGNED)
+  if (session.has('dryRun')) await unlessOlder(session.get('fleet.rollback', { ...order, dryRun: true }))
+  else {
     if (!(await agreed(session, `Publish ${plan}?`))) return undefined
-    const { candidate, newest, stable } = fleet.base
-    const order = { name, to: restores, ifBase: { candidate, newest, stable } }
     if (!(await publishAtPeer(session, order))) await publishRevision(session, fleet, draft)
   }
   session.note(

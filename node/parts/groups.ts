@@ -227,7 +227,8 @@ export class Groups {
         return authority.accepts(from, generation)
       },
       refuses: (...proposal) => permissions.proposal(...proposal),
-      refusesOwn: (command) => this.#deps.network.border.refusesCommand(this.#config.identity.peer, command),
+      refusesOwn: (command, isDryRun) =>
+        this.#deps.network.border.refusesCommand(this.#config.identity.peer, command, isDryRun),
     })
   }
 

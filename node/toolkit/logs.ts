@@ -41,13 +41,13 @@ export function* changeSite(
 
 /** Proposes or rehearses a command like `changeSite`, for the mesh's log. */
 export function* changeMesh(
-  context: Reader & Writer<'proposeMesh'>,
+  context: Reader & Writer<'proposeMesh' | 'rehearseMesh'>,
   command: MeshCommand,
   dryRun: boolean,
 ): Routine<unknown> {
   if (!dryRun) return yield* proposeMesh(context, command)
   yield* catchUp(context, 'mesh')
-  return must(context.agreement.mesh.rehearse(command))
+  return must(context.agreement.rehearseMesh(command))
 }
 
 /** Waits until this peer has applied every entry that the group had committed before the call. */

@@ -92,13 +92,14 @@ export class Border {
   /**
    * Returns a failure if a peer may not propose a command of the mesh's log. It checks the rights of the peer's site
    * first. Then it checks for a signature on behalf of the affected site, with the keys that the site has published.
+   * A dry run needs no signature, and uses none up.
    */
-  refusesCommand(asker: PeerId, command: MeshCommand): Failure | undefined {
+  refusesCommand(asker: PeerId, command: MeshCommand, isDryRun = false): Failure | undefined {
     const context = this.#context()
     const { state } = context.agreement.mesh
     const { nowMs } = context.observation.time()
     const refused = refusesLimited(state, asker, command, nowMs) ?? refusesMisdated(context, command, nowMs)
-    if (refused !== undefined) return refused
+    if (refused !== undefined || isDryRun) return refused
     const { site, demand } = demandOfCommand(context, command, nowMs)
     if (site === undefined || site === state.peers[asker]?.site) return undefined
     const asked = { site, asker, question: command.kind }

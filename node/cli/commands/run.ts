@@ -61,8 +61,8 @@ async function specOf(session: Session): Promise<object> {
     session.text('image') ??
     usage('--image is missing: the name comes first', 'godwit run NAME --image IMAGE')
   const image = (await import('../registry-images.ts')).nameInMesh(typed)
-  // Docker's `-v data:/srv` would be read as --verbose, followed by the container's command.
-  if (session.has('verbose') && session.names[0]?.includes(':/'))
+  // Docker's `-v data:/srv` would be read as --verbose, followed by the container's command. A URL is no such mount.
+  if (session.has('verbose') && /^[^\s:]+:\/(?!\/)/.test(session.names[0] ?? ''))
     usage('-v means --verbose; did you mean --volume or --folder?', 'godwit run --help')
   const size = session.text('diskSize')
   const cards = session.list('nic').join() === 'none' ? [] : (nicsOf(session) ?? [{ kind: 'user' } as const])

@@ -14,7 +14,6 @@ import { bridgesOf, MAP_BRIDGE } from './vm-move.ts'
 import { DETACH } from './vm-restore.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 import { RULES } from '../../../protocols/error-rules.ts'
-import { refuse } from '../../../protocols/outcome.ts'
 
 export const SITE_RECOVER_COMMAND: Command = {
   name: 'site recover',
@@ -60,7 +59,9 @@ async function recover(session: Session): Promise<number> {
     await session.showItem('recovery-step', plan.vms)
     for (const line of [...caveats(plan, drill), plan.first].filter(Boolean)) session.note(line)
     if (plan.first !== '') return RULES.MESH_LOST.exit
-    return plan.vms.length === 0 ? refuse({ code: 'NOT_FOUND', what: 'VM or replica of site', name }) : 0
+    if (plan.vms.length > 0) return 0
+    session.note(`no VM or replica of site ${plan.site} was found`)
+    return RULES.NOT_FOUND.exit
   }
   if (!drill) for (const line of [...plan.vms.map(explained), ...caveats(plan, drill)]) session.note(line)
   const count = plan.vms.filter(({ state }) => state === 'ready').length

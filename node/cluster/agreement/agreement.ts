@@ -8,7 +8,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { outcomeToJson } from '../../../protocols/failure.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { HEARTBEAT_TICKS, REQUEST_MS, TICK_MS } from '../../../protocols/limits.ts'
-import { type Done, failed } from '../../../protocols/outcome.ts'
+import { type Done, failed, type Outcome } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { type Asked, envelopeCommand, type Machine } from '../../../protocols/raft/envelope.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
@@ -63,7 +63,7 @@ type Events = Omit<Dependencies, 'headers' | 'nameOf' | 'leaderChanged'> & {
    * Returns why this peer may not propose the command. It checks itself, because no other peer checks a leader's own
    * proposals.
    */
-  refusesOwn(command: MeshCommand): Failure | undefined
+  refusesOwn(command: MeshCommand, isDryRun?: boolean): Failure | undefined
 }
 
 export class Agreement {
@@ -176,6 +176,12 @@ export class Agreement {
     const refused = this.#events.refusesOwn(command)
     if (refused !== undefined) return done(failed(refused))
     this.mesh.propose(meshCommand.encode(command), done)
+  }
+
+  /** Returns the answer that `proposeMesh` would give now, and changes nothing. */
+  rehearseMesh(command: MeshCommand): Outcome<unknown> {
+    const refused = this.#events.refusesOwn(command, true)
+    return refused === undefined ? this.mesh.rehearse(command) : failed(refused)
   }
 
   proposeSite(command: SiteCommand, done: Done<unknown>): void {

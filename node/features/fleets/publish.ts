@@ -92,13 +92,35 @@ function* checkImages(context: Context, { fleet, images }: Revision): Routine {
   }
 }
 
+/** Returns the log entry that publishes a revision. */
+export function publicationOf(
+  { ports }: Context,
+  { file, newest, stable }: Pick<Params<'fleet.publish'>, 'file' | 'newest' | 'stable'>,
+  revision: Revision,
+  keepers: PeerId[],
+): MeshCommand {
+  const { fleet: name, images, number, project, restores, waves } = revision
+  const listed = {
+    number,
+    file,
+    waves,
+    keepers,
+    images: Object.values(images).map(({ image }) => image),
+    atMs: Math.round(ports.clock.wallMs()),
+    ...(restores !== undefined && { restores }),
+  }
+  const ofHosts = isOfHosts(revision) && { isOfHosts: true }
+  return { kind: 'fleet-publish', name, project, ...ofHosts, newest, stable, revision: listed }
+}
+
 function* publish(
   context: Context,
-  { file, name, newest, project, stable, without }: Params<'fleet.publish'>,
+  params: Params<'fleet.publish'>,
   revision: Revision,
 ): Routine<Answer<'fleet.publish'>> {
   const { agreement, config, ports } = context
-  const { number, restores, waves } = revision
+  const { file, name, without } = params
+  const { number, waves } = revision
   const { state } = agreement.mesh
   const self = config.identity.peer
   const images = Object.values(revision.images)
@@ -115,26 +137,8 @@ function* publish(
   })
   if (fleetNamed(state, name)?.revisions.some((each) => each.file.image === file.image))
     return answer({ isPublished: true })
-  const listed = {
-    number,
-    file,
-    waves,
-    keepers: holders,
-    images: images.map(({ image }) => image),
-    atMs: Math.round(ports.clock.wallMs()),
-    ...(restores !== undefined && { restores }),
-  }
-  const ofHosts = isOfHosts(revision) && { isOfHosts: true }
-  const command: MeshCommand = {
-    kind: 'fleet-publish',
-    name,
-    project,
-    ...ofHosts,
-    newest,
-    stable,
-    revision: listed,
-  }
-  refuseIf(agreement.mesh.lacks(ofHosts ? UNATTENDED : FLEETS))
+  const command = publicationOf(context, params, revision, holders)
+  refuseIf(agreement.mesh.lacks(isOfHosts(revision) ? UNATTENDED : FLEETS))
   must(applyMesh({ ...state }, command))
 
   const own = yield* keepHere(context, file, revision)

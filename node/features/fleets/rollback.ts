@@ -2,10 +2,13 @@
  * Implements `fleet.rollback`, which withdraws the candidate revision or publishes an earlier revision under a new
  * number. A peer has no signing key, so the new revision is unsigned.
  */
-import { must, refuse } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { askHere } from '../../toolkit/ask.ts'
+import { changeMesh } from '../../toolkit/logs.ts'
+import { lacksRole } from '../../toolkit/own-rights.ts'
+import { publicationOf } from './publish.ts'
 import { copyTimeout, keepsNoCopy } from './rules/copy-messages.ts'
 import { readRevision, writeRevision } from './rules/revision-file.ts'
 import type { Revision } from './rules/revision.ts'
@@ -31,6 +34,7 @@ export const FLEET_ROLLBACK = {
       candidate: candidate === 0 ? undefined : yield* revisionOf(context, name, candidate),
     }
     const revision = planRevision(published, draftFrom(name, yield* revisionOf(context, name, restores)))
+    if (dryRun) yield* rehearse(context, base, revision)
     const warnings = dryRun ? [] : yield* publish(context, base, revision, copyMs)
     return { ...answer, revision: revision.number, restores, warnings }
   },
@@ -39,6 +43,14 @@ export const FLEET_ROLLBACK = {
 export function* revisionOf(context: Context, name: string, number: number): Routine<Revision> {
   const { text } = yield* askHere(context, 'fleet.revision', { name, number })
   return must(readRevision(Buffer.from(text))).revision
+}
+
+/** Fails if the log would refuse a revision. A dry run stores no file, so the entry names a placeholder. */
+function* rehearse(context: Context, { newest, stable }: Answer<'fleet.base'>, revision: Revision): Routine {
+  refuseIf(lacksRole(context, 'a new revision', 'operator'))
+  const file = { image: '0'.repeat(64), bytes: writeRevision(revision).length }
+  const keepers = [context.config.identity.peer]
+  yield* changeMesh(context, publicationOf(context, { file, newest, stable }, revision, keepers), true)
 }
 
 /** Publishes a revision, and returns a warning for each peer that has refused to keep a copy. */

@@ -63,7 +63,10 @@ export const DRAIN_AND_REMOVE = {
     // The destination is checked before the drain, so that a wrong name changes nothing.
     if (moveTo !== undefined && must(findTarget(context, moveTo)).host === peer.id)
       refuse({ code: 'USAGE', why: `--to ${moveTo}: the VMs are to leave ${peer.name}` })
-    if (dryRun) return yield* showHeld(context, peer)
+    if (dryRun) {
+      yield* rehearseDrain(context, peer, !undo)
+      return yield* showHeld(context, peer)
+    }
     if (handOver) {
       yield* waitForHandOver(context, peer, 'drain')
       return viewOf(context, peer)
@@ -214,6 +217,17 @@ function* drain(context: Context, peer: FoundPeer): Routine<PeerView> {
       refuse(votesHeld(context, peer, groups, `no other peer took them over in ${HAND_OFF_MS / 1_000} s`))
     yield* sleep(POLL_MS)
   }
+}
+
+/**
+ * Fails as the beginning or the end of a drain would. A peer that is already drained passes, because a restart and
+ * `--move-vms` of every release use this dry run to read what that peer still holds.
+ */
+function* rehearseDrain(context: Context, peer: FoundPeer, draining: boolean): Routine {
+  if (draining && context.agreement.mesh.state.peers[peer.id]?.draining) return
+  yield* changeMesh(context, { kind: 'peer-drain', peer: peer.id, draining }, true)
+  if (draining && isSiteSilent(context, peer))
+    refuse(votesHeld(context, peer, [`site/${peer.site}`], 'no peer of its site answers'))
 }
 
 function* undoDrain(context: Context, peer: FoundPeer): Routine<PeerView> {

@@ -1,5 +1,9 @@
 /** The command line against simulated peers: a dry run ends as the real command does, and a refused value names its flag. */
-import test from 'ava'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import type { Stage } from '../../pairs/stage.ts'
 import { ABILITIES, simulated } from '../../pairs/simulated.ts'
 
 /** Commands in the order in which they are typed, each with whether it works. */
@@ -12,6 +16,8 @@ const LINES: readonly (readonly [line: string, works: boolean, peer?: string])[]
   ['vm set db --name web', false],
   ['vm set db --cpus 2', true],
   ['vm set db --now', true],
+  ['vm set db --nic shop', true],
+  ['vm create till --image guest --nic shop --no-start --host harbour-3', true],
   ['vm move web --to nowhere', false],
   ['vm move web --to harbour-1', false],
   ['vm move web --to harbour-3', true],
@@ -50,6 +56,8 @@ const LINES: readonly (readonly [line: string, works: boolean, peer?: string])[]
   ['raft transfer --group site --to nosuch', false],
   ['peer remove harbour-1 --force --yes', true],
   ['site limit hill --yes', true],
+  ['peer drain harbour-2', false, 'hill-1'],
+  ['project create foreign', false, 'hill-1'],
   ['site limit harbour --yes', false],
   ['site grant hill --trusted', true],
   ['image rm guest --yes', true],
@@ -68,10 +76,97 @@ test('a dry run has the exit status of the real command', (t) =>
     t.deepEqual(wrong, [])
     const { code, err } = await stage.type(
       { peer: 'harbour-2' },
-      'run proxy --image nginx -p 8080:80 --dry-run'.split(' '),
+      'run proxy --image nginx -p 8080:80 --dry-run -v -- http://web/'.split(' '),
     )
     t.is(code, 0, err)
     t.regex(err, /would be imported from docker.io\/nginx/)
+  }))
+
+/** Types a dry run and then the real command, expects `exit` of both, and returns what the dry run has printed. */
+const comparing = (t: ExecutionContext, stage: Stage, peer: string) => async (line: string, exit: number) => {
+  const dry = await stage.type({ peer }, [...line.split(' '), '--dry-run'])
+  const real = await stage.type({ peer }, line.split(' '))
+  t.deepEqual([dry.code, real.code], [exit, exit], `${line}\n${dry.err}${real.err}`)
+  return dry
+}
+
+test('a dry run leaves a host asleep that the real command wakes', (t) =>
+  simulated(async (stage) => {
+    const both = comparing(t, stage, 'harbour-2')
+    await both('vm create web --image guest --host harbour-1', 0)
+    await both('peer sleep harbour-3', 0)
+    await stage.linger()
+    await stage.type({ peer: 'harbour-2' }, 'vm move web --to harbour-3 --dry-run'.split(' '))
+    await stage.linger()
+    t.regex((await both('vm move web --to harbour-3', 0)).err, /harbour-3 would be woken/)
+  }))
+
+test('a dry run needs a quorum where the real command does', (t) =>
+  simulated(async (stage) => {
+    const both = comparing(t, stage, 'harbour-2')
+    for (const bake of ['1s', '2s']) {
+      const fleet = {
+        fleet: 'kiosk',
+        sites: ['harbour'],
+        vm: { disks: [{ image: 'guest' }] },
+        update: { bake },
+      }
+      await stage.type({ peer: 'harbour-2' }, 'apply -f - --yes --wait'.split(' '), JSON.stringify(fleet))
+    }
+    await both('fleet rollback kiosk --to 1 --yes --wait', 0)
+    await both('site limit hill --yes', 0)
+    await comparing(t, stage, 'hill-1')('fleet rollback kiosk --to 2 --yes', 3)
+    for (const peer of ['harbour-1', 'harbour-3']) await stage.end(peer, 'SIGKILL')
+    await stage.linger()
+    await both('peer drain harbour-2', 4)
+    await both('peer drain harbour-2 --undo', 4)
+    await both('fleet rollback kiosk --to 2 --yes', 4)
+    await both('project create office', 4)
+    await both('volume create data --size 2MiB', 4)
+    await both('peer label harbour-2 rack=a', 4)
+    await both('vm create web --image guest', 4)
+  }))
+
+for (const { exit, lost, to } of [
+  { lost: 'hill', to: 'harbour', exit: 0 },
+  { lost: 'harbour', to: 'hill', exit: 4 },
+])
+  test(`site recover ${lost} --dry-run prints its plan, and exits with ${exit} like the recovery`, (t) =>
+    simulated(async (stage) => {
+      const run = (line: string) => stage.type({ peer: `${to}-1` }, line.split(' '))
+      const both = comparing(t, stage, `${to}-1`)
+      const recover = `site recover ${lost} --to ${to}`
+      await both(`${recover} --drill`, 8)
+      await run(`vm create web --image guest --site ${lost}`)
+      await run(`vm protect ${lost}/web --replica ${to}/${to}-1 --rpo 30s`)
+      await stage.until('a replica', async () =>
+        /web +ready/.test((await run(`${recover} --drill --dry-run`)).out),
+      )
+      for (const host of stage.cluster.hosts) if (host.terms.name.startsWith(lost)) host.cutPower()
+      await stage.until('the loss', async () => (await run(`${recover} --dry-run`)).out !== '')
+      t.regex((await both(`${recover} --force --yes`, exit)).out, /web +ready/)
+    }))
+
+test('vm import --dry-run prints the spec, also where the import is refused', (t) =>
+  simulated(async (stage) => {
+    const folder = mkdtempSync(join(tmpdir(), 'godwit-import-'))
+    t.teardown(() => rmSync(folder, { recursive: true }))
+    const file = join(folder, '101.conf')
+    const disk = join(folder, 'disk.raw')
+    writeFileSync(disk, Buffer.alloc(2 ** 20))
+    writeFileSync(file, `name: wiki\nmemory: 256\ncores: 1\nvirtio0: ${disk},size=1M\n`)
+    const both = comparing(t, stage, 'harbour-2')
+    t.regex((await both(`vm import ${file} --disks ${folder} --memory 900GiB`, 4)).out, /name: wiki/)
+    const { code, err } = await stage.type({ peer: 'harbour-2' }, [
+      'vm',
+      'import',
+      file,
+      '--disks',
+      folder,
+      '--dry-run',
+    ])
+    t.is(code, 0, err)
+    t.notRegex(err, /would fail/)
   }))
 
 /** Each line ends with a flag whose value is wrong. */
