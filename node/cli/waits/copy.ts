@@ -95,7 +95,7 @@ function isReached(copy: CopyMark, isAutomatic: boolean, forMs: number): boolean
 
 async function sayReached(session: Session, { host, name }: VmView, copy: CopyMark): Promise<void> {
   if (copy.state === 'armed')
-    return session.note(`${name} is armed: ${copy.at} takes it over if ${host} is lost`)
+    return session.noteLast(`${name} is armed: ${copy.at} takes it over if ${host} is lost`)
   session.note(`${name} is in sync: each flushed write is on ${host} and ${copy.at}`)
   if (copy.isAutomatic !== true)
     return session.note(

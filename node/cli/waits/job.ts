@@ -8,6 +8,7 @@ import { many } from '../../endpoints/status/page/phrases.ts'
 import { JOB_KINDS } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { failureOfJob, INTERRUPTED } from '../failures.ts'
+import { localTime } from '../input/times.ts'
 import { humanBytes, humanSeconds } from '../output/human.ts'
 import { ANSWER_MS, JobPoller, type PollTerms } from './job-poller.ts'
 import { progress } from '../output/progress.ts'
@@ -145,16 +146,22 @@ export function summary(job: JobView, isBrief = false): string {
   const ids = result['to'] === undefined ? [] : ['host', 'vm']
   const isTelling = ([name, text]: [string, string]): boolean =>
     text !== '' && !LONG_ID.test(text) && !(name === 'to' && to !== '')
+  const shown = (text: string): string => (isBrief && ISO_TIME.test(text) ? localTime(text) : text)
   for (const [name, text] of Object.entries(result).filter((entry) => !isBrief || isTelling(entry)))
     if (name.endsWith('Bytes'))
       lines.push(`  ${name.slice(0, -'Bytes'.length).padEnd(14)}${humanBytes(Number(text))}`)
     else if (!ids.includes(name))
-      lines.push(`  ${(LABELS[name] ?? (isBrief ? inWords(name) : name)).padEnd(14)}${text}`)
+      lines.push(`  ${(LABELS[name] ?? (isBrief ? inWords(name) : name)).padEnd(14)}${shown(text)}`)
   return clean(`${(isBrief ? [...lines, headline] : [headline, ...lines]).join('\n')}\n`)
 }
 
 /** Turns a key of a job's result into words: `restoreJob` becomes `restore job`, and `vmSite` becomes `site`. */
-const inWords = (key: string): string => key.replaceAll(/[A-Z]/g, ' $&').toLowerCase().replace(/^vm /, '')
+const inWords = (key: string): string =>
+  key
+    .replaceAll(/[A-Z]/g, ' $&')
+    .toLowerCase()
+    .replace(/^vm /, '')
+    .replace(/^place$/, 'repository')
 
 /** Says how many backups `backup prune` has deleted. Its job lists them as `2: ...`, or as `none`. */
 function prunedText({ result: { deleted, wouldDelete } }: JobView): string {
@@ -165,5 +172,6 @@ function prunedText({ result: { deleted, wouldDelete } }: JobView): string {
 
 /** Matches the id of an image, a VM or a peer. People use their names. */
 const LONG_ID = /^([0-9a-f]{64}|[0-9a-z]{8}-[0-9A-Z]{26}|12D3Koo\w+)$/
+const ISO_TIME = /^\d{4}-\d\d-\d\dT[\d:.]+Z$/
 
 const LABELS: Readonly<Record<string, string>> = { wouldDelete: 'would delete', whyCold: 'powered off' }

@@ -167,7 +167,7 @@ function cutOffText(sites: Cases<SiteView>): string {
   if (running === 0) return hosts
   const whose = sites.length > 1 ? 'Their' : 'Its'
   const whom = running === 1 ? `${whose} VM` : `${whose} ${running} VMs`
-  return `${hosts} ${whom} ran when last seen, and ${running === 1 ? 'runs' : 'run'} on without us.`
+  return `${hosts} ${whom} ran when last seen, and may still be running.`
 }
 
 /** Describes the commands that bring back the VMs of lost sites. */
