@@ -95,9 +95,9 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['pino', /^node\/base\/log\.ts$/],
   [
     'yaml',
-    /^(node\/(base\/config\/(yaml|yaml-bounds|config)\.ts$|features\/fleets\/rules\/cloud-init\.ts$|vm\/|cli\/)|test\/node\/vm\/(secrets|spec-text|ssh-keys)\.)/,
+    /^test\/docs\/|^(node\/(base\/config\/(yaml|yaml-bounds|config)\.ts$|features\/fleets\/rules\/cloud-init\.ts$|vm\/|cli\/)|test\/node\/vm\/(secrets|spec-text|ssh-keys)\.)/,
   ],
-  ['zod', /^((test\/)?node|simulator\/plan)\//],
+  ['zod', /^((test\/)?node|simulator\/plan|test\/docs)\//],
   ['typescript', /^test\/unyielded\.ts$/],
   ['ava', /^test\//],
   ['@fast-check/ava', /^test\/properties\.ts$/],

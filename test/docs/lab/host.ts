@@ -29,7 +29,7 @@ const LOGIN = [
 const UNIT =
   'set -a; GODWIT_DRIVER=tcg; [ ! -e /etc/default/godwit ] || . /etc/default/godwit; NOTIFY_SOCKET=lab; exec godwit up'
 
-type Place = {
+type HostPlace = {
   readonly name: string
   readonly site: string
   readonly namespace: string
@@ -42,13 +42,13 @@ type Place = {
 }
 
 export class Host {
-  readonly place: Place
+  readonly place: HostPlace
   readonly #machine: Machine
   #peer: ChildProcessWithoutNullStreams | undefined
   #ready = Promise.withResolvers<void>()
   #startsAtBoot = false
 
-  constructor(place: Place, machine: Machine) {
+  constructor(place: HostPlace, machine: Machine) {
     this.place = place
     this.#machine = machine
   }

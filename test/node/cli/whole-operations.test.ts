@@ -52,7 +52,7 @@ test('simultaneous changes of a rule all count, and the first starts from that o
 test('the job of backup.recover ends when the VM is back, and passes no signers', (t) =>
   simulated(async (stage) => {
     const { ask, type } = deskOf(t, stage)
-    t.regex(await type('vm create till --site hill --image guest --yes'), /^hill\/till: /m)
+    t.regex(await type('vm create till --site hill --image guest --yes'), /^hill\/till is starting/m)
     await type(`vm backup ${name} --to /nas --plain`)
     const restore = async (method: 'backup.recover' | 'backup.restore') => {
       await ask('vm.set', { name, changes: { cpus: 2 } }, 'hill-1')

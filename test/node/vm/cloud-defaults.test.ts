@@ -1,21 +1,23 @@
 /** The script that installs the guest agent, run with stand-ins for all the programs of a guest. */
 import { execFileSync } from 'node:child_process'
-import { mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import { defaultUserData, defaultUserIn } from '../../../node/vm/cloud-defaults.ts'
 
 const userData = defaultUserData('debian', 'secret')
+const scratch = mkdtempSync(join(tmpdir(), 'godwit-agent-'))
+test.after.always(() => rmSync(scratch, { recursive: true }))
 
 /** Returns the script's log in a guest that has these programs, each with its exit status. */
 function logWith(programs: Record<string, number>): string {
-  using folder = mkdtempDisposableSync(join(tmpdir(), 'godwit-agent-'))
+  const folder = mkdtempSync(join(scratch, 'guest-'))
   for (const [name, status] of Object.entries({ sleep: 0, rm: 0, ...programs }))
-    writeFileSync(join(folder.path, name), `#!/bin/sh\necho ${name} "$@"; exit ${status}\n`, { mode: 0o755 })
-  const script = userData.slice(userData.indexOf('#!')).replace('/var/log', folder.path)
-  execFileSync('/bin/sh', ['-c', `${script}wait`, 'script'], { env: { PATH: folder.path } })
-  return readFileSync(join(folder.path, 'godwit-agent.log'), 'utf8')
+    writeFileSync(join(folder, name), `#!/bin/sh\necho ${name} "$@"; exit ${status}\n`, { mode: 0o755 })
+  const script = userData.slice(userData.indexOf('#!')).replace('/var/log', folder)
+  execFileSync('/bin/sh', ['-c', `${script}wait`, 'script'], { env: { PATH: folder } })
+  return readFileSync(join(folder, 'godwit-agent.log'), 'utf8')
 }
 
 test('the script installs and starts the agent, and stays for the next boot if it cannot', (t) => {
