@@ -12,7 +12,6 @@ import { VERSION } from '../base/version.ts'
 import { FORMATS, type Io, type Values, type Words } from './invocation.ts'
 import { PARTIAL, Refused, usage } from './failures.ts'
 import { type Output, parseFormat, render } from './output/formats.ts'
-import type { Ending } from './output/endings.ts'
 import { withTypedSites } from './output/hints.ts'
 import { askOlder } from '../features/older-peers/command-requests.ts'
 import { locate } from './socket-path.ts'
@@ -49,6 +48,19 @@ export type Typed = {
   readonly values: Values
   /** Configuration flags, for node/base/config/config.ts. */
   readonly flags: Flags
+}
+
+/** Makes the last line from the answer that a pipe would get. It returns undefined if the command has only read. */
+export type Sentence<T> = (answer: T, session: Session) => string | undefined
+
+/** How a command ends at a terminal. output/endings.ts has the ending of each command. */
+export type Ending = {
+  /** The sentence is not made in a dry run, which shows the answer instead. */
+  readonly sentence?: Sentence<never>
+  /** Whether the fields of the answer are left out, because the last line says all that a person needs of them. */
+  readonly hidesAnswer?: true
+  /** The last line of a successful run that has no other. */
+  readonly otherwise?: string
 }
 
 /** The state that is shared when one command runs for several names. */

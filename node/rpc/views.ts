@@ -364,7 +364,7 @@ export const reportedVm = vmView.omit({
 export const vmPage = z.object({ vms: z.array(reportedVm), more: z.boolean() })
 
 const catalogWord = z.string().regex(/^[ -~]{1,64}$/)
-export const cloudImage = z.object({
+const cloudImage = z.object({
   name: catalogWord.describe('in the catalog'),
   user: catalogWord.describe('default user of the image'),
   arch: catalogWord,

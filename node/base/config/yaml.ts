@@ -231,7 +231,10 @@ function keepAsTyped(
 ): void {
   const parent = valueAt(root, path)
   if (typeof parent !== 'object' || parent === null) return
-  for (const [key, value] of Object.entries(parent) as [string, unknown][]) {
+  for (const [key, value] of Object.entries(parent) as [
+    string,
+    object | string | number | boolean | null | undefined,
+  ][]) {
     const inner = child(bare(schema), key) ?? schemaAt(schema, key.split('.'))
     if (inner === undefined || value === undefined || typeof value === 'string') continue
     if (typeof value === 'object' && value !== null) {
@@ -240,7 +243,7 @@ function keepAsTyped(
     }
     // A null for an optional key may mean that the key is not set, so the schema is left to refuse it.
     if (value === null && z.safeParse(inner, undefined).success) continue
-    const printed = String(value as number | boolean | null)
+    const printed = String(value)
     const read = z.safeParse(inner, value)
     // Some schemas convert a number to text themselves, because programs and stored documents also send numbers.
     const isText = read.success ? read.data === printed : read.error.issues.some(wantsText)

@@ -11,20 +11,8 @@ import { many } from '../../endpoints/status/page/phrases.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { RecoveryResult } from '../../rpc/operations/lost-site.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
-import type { Session } from '../session.ts'
+import type { Ending, Sentence } from '../session.ts'
 import { humanBytes } from './human.ts'
-
-/** Makes the last line from the answer that a pipe would get. It returns undefined if the command has only read. */
-type Sentence<T> = (answer: T, session: Session) => string | undefined
-
-export type Ending = {
-  /** The sentence is not made in a dry run, which shows the answer instead. */
-  readonly sentence?: Sentence<never>
-  /** Whether the fields of the answer are left out, because the last line says all that a person needs of them. */
-  readonly hidesAnswer?: true
-  /** The last line of a successful run that has no other. */
-  readonly otherwise?: string
-}
 
 /** The sentence is printed below the answer. */
 const below = <T extends object>(sentence: Sentence<T>): Ending => ({
