@@ -62,7 +62,7 @@ export const runScript = (host: Host, script: string, limitMs: number): Promise<
   )
 
 async function watch(host: Host, command: string[], { input, isEnough, limitMs }: Typing): Promise<Typed> {
-  const terminal = new Terminal({ ...SIZE, convertEol: true })
+  const terminal = new Terminal({ ...SIZE, convertEol: true, logLevel: 'off' })
   const child = host.spawn(...command)
   const exited = once(child, 'exit').then(() => true)
   const closed = once(child, 'close')
