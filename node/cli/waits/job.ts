@@ -145,7 +145,10 @@ export function summary(job: JobView, isBrief = false): string {
   // The ids in `host` and `vm` are for programs. They are hidden if `to` gives the names.
   const ids = result['to'] === undefined ? [] : ['host', 'vm']
   const isTelling = ([name, text]: [string, string]): boolean =>
-    text !== '' && !LONG_ID.test(text) && !(name === 'to' && to !== '')
+    text !== '' &&
+    !LONG_ID.test(text) &&
+    !(name === 'to' && to !== '') &&
+    !(name === 'name' && text === subject)
   const shown = (text: string): string => (isBrief && ISO_TIME.test(text) ? localTime(text) : text)
   for (const [name, text] of Object.entries(result).filter((entry) => !isBrief || isTelling(entry)))
     if (name.endsWith('Bytes'))

@@ -114,6 +114,12 @@ test('backup prune ends with the number of deleted backups', (t) => {
   t.regex(pruned({ deleted: 'none' }, false), /^went through /)
 })
 
+test('an import names its image only once', (t) => {
+  const job = { ...jobView, kind: 'image-import', subject: 'router', result: { name: 'router' } } as const
+  t.notRegex(summary(job, true), /name/)
+  t.regex(summary(job), /name +router/)
+})
+
 test('vm show names the last backup of that VM, and not of a namesake', async (t) => {
   const shown = (of: string): Promise<string> => {
     const result = { of, place: '/b', time: new Date(fakeIo().nowMs() - 7_200_000).toISOString() }
