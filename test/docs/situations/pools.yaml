@@ -9,3 +9,6 @@ commands:
     before: mount --bind /mnt/new /mnt/bulk
   godwit vm start web archive:
     eventually: true
+  godwit df:
+    # The two VMs are sorted by their sizes, which are nearly equal.
+    varies: archive|web
