@@ -130,8 +130,9 @@ export function summary(job: JobView, isBrief = false): string {
     return clean(`left ${leftAlone} alone: it exists${warning ? `, but ${warning}` : ''}\n`)
   const tookMs = endedAt === null ? 0 : Date.parse(endedAt) - Date.parse(startedAt)
   const to = isBrief && kind === 'move' && result['to'] ? ` to ${result['to']}` : ''
+  const as = isBrief && result['copy'] ? ` as ${result['copy']}` : ''
   const done = isBrief && kind === 'backup-prune' ? prunedText(job) : JOB_KINDS[kind].done
-  const headline = `${done} ${subject}${to} in ${humanSeconds(Math.max(0, tookMs))}`
+  const headline = `${done} ${subject}${to}${as} in ${humanSeconds(Math.max(0, tookMs))}`
   const lines: string[] = []
   const figure = (name: string, text: string): void =>
     void lines.push(`  ${name.padEnd(14)}${text.padStart(10)}`)

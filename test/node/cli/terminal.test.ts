@@ -120,6 +120,14 @@ test('an import names its image only once', (t) => {
   t.regex(summary(job), /name +router/)
 })
 
+test('a restore under another name ends with the name of the new VM', (t) => {
+  const restored = (result: Record<string, string>, isBrief = true): string =>
+    summary({ ...jobView, kind: 'backup-restore', subject: 'web', result }, isBrief)
+  t.regex(restored({ copy: 'web-saved' }), /\nrestored web as web-saved in .*\n$/)
+  t.regex(restored({}), /^restored web in /m)
+  t.regex(restored({ copy: 'web-saved' }, false), /^restored web in /)
+})
+
 test('vm show names the last backup of that VM, and not of a namesake', async (t) => {
   const shown = (of: string): Promise<string> => {
     const result = { of, place: '/b', time: new Date(fakeIo().nowMs() - 7_200_000).toISOString() }
