@@ -2,7 +2,7 @@ hosts: [quay, heron]
 before: godwit vm create db --image debian-13 --memory 4GiB --cpus 2 --host quay
 commands:
   godwit plan --even:
-    varies: \b(web|db)\b
+    varies: \b(web|db)\b|\b0\.\d+
   godwit plan --without heron:
     varies: \b(web|db)\b
   godwit peer list -c name,vms:
