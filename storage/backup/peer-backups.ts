@@ -25,7 +25,6 @@ import { type LocalImages, localImages } from './local-images.ts'
 import { unusable } from './objects.ts'
 import type { Work } from './place-process.ts'
 import type { PlaceTerms } from './place-work.ts'
-import { usedPlaces } from './known-places.ts'
 
 /**
  * How long a repository's idle child process is kept, so that the consecutive backups of a schedule share the index in
@@ -100,7 +99,7 @@ export function openBackups(
   return {
     isSilent: (place) => processes.get(place)?.isSilent === true,
     open: (place, opening, done) => call(place, 'open', [opening], done),
-    places: (done) => answer(done, () => usedPlaces(placesFolder)),
+    places: (done) => answer(done, async () => (await import('./known-places.ts')).usedPlaces(placesFolder)),
     endpoint: (place, done) => call(place, 'endpoint', [], done),
     list: (place, vm, done) => call(place, 'list', [vm], done),
     save: (place, order, task, done) => call(place, 'save', [order], done, task),

@@ -15,7 +15,7 @@ const VM_LIST: Uses = {
   commander: 'parses the command line',
   'node/{main.ts,base,base/config,endpoints/control}': 'finds the peer, and asks it',
   'node/cli{,/columns,/commands,/completion,/input,/output,/waits}': 'the table of all commands',
-  'node/{vm,endpoints/status/page,rpc/budget-text.ts,drivers/network/rule-text.ts}':
+  'node/{vm,endpoints/status/page,base/events/plain-text.ts,rpc/budget-text.ts,drivers/network/rule-text.ts}':
     'flags of a spec, and the texts of columns',
   'node/cli/credentials/key-file.ts': 'the rows of backup',
   'node/features/older-peers/{command-requests,received,sentences}.ts': 'the peer may run an older release',
