@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import test from 'ava'
 import { GLOBAL_OPTIONS, LIST_OPTIONS } from '../../node/cli/command.ts'
 import { COMMANDS } from '../../node/cli/commands.ts'
+import { isRequest } from './page-output.ts'
 import { argumentsOn, commandsOf } from './page-steps.ts'
 import { misfits } from './situation.ts'
 import { PAGES, read, ROOT, situationFile, situationOf } from './written-pages.ts'
@@ -92,6 +93,11 @@ test('every situation has a page, and names only commands of that page', (t) => 
     t.true(PAGES.map(situationFile).includes(file), `${file} has no page`)
   for (const page of PAGES)
     t.notThrows(() => t.deepEqual(misfits(situationOf(page), commandsOf(read(page))), [], page), page)
+})
+
+test('no page waits for its output to be recorded', (t) => {
+  const waiting = PAGES.filter((page) => commandsOf(read(page)).some(({ output }) => isRequest(output)))
+  t.deepEqual(waiting, [], 'npm run docs:type -- --record PAGE')
 })
 
 test('the guides have at most 40,000 words', (t) => {
