@@ -1,18 +1,18 @@
 /** An ISO file is refused if it is shorter than its own tables say. */
-import test from 'ava'
+import test, { type ExecutionContext } from 'ava'
 import { isoFault, needsIsoHead } from '../../storage/images/iso-size.ts'
 import { installerIso } from '../guest/installer-iso.ts'
 
 const MIB = 1024 ** 2
 const BLOCK = 2048
 
-const endsAt = test.macro((t, change: (iso: Buffer) => void, bytes: number) => {
+function endsAt(t: ExecutionContext, change: (iso: Buffer) => void, bytes: number): void {
   const iso = installerIso()
   change(iso)
   t.is(isoFault(iso, bytes), undefined)
   t.is(isoFault(iso, bytes + MIB), undefined)
   t.regex(isoFault(iso, bytes - 1) ?? '', new RegExp(`cut short.* of ${bytes} bytes`))
-})
+}
 
 const mbr = (first: number, sectors: number) => (iso: Buffer) => {
   iso.writeUInt16LE(0xaa55, 510)
