@@ -147,7 +147,7 @@ export const vmCreate: Command = {
     ['vm create web --image debian:13 --site auto', 'at the site that suits it best, saying why'],
     [
       'vm create shop --disk 20GiB --memory 2GiB --nic user --cdrom ./debian.iso',
-      'to install a system from an ISO file, on `vm screen shop`',
+      'to install a system from an ISO file, on `vm console shop --vnc`',
     ],
     ['vm create -f web.yaml', 'from a file'],
     ['vm create web2 -f web.yaml', 'another one like web, from the output of vm show web -o yaml'],
