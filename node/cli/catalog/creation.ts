@@ -71,8 +71,7 @@ export async function createFromCatalog(
     exit = await create(spec)
     return exit
   } finally {
-    // The password is printed even after a failure, because no command shows it later, and a VM that failed to start in
-    // time still exists.
+    // The password is printed even after a failure, because a VM that failed to start in time still exists.
     if (exit === 0 && !session.has('quiet')) for (const line of advice) session.note(line)
     else if (password !== undefined)
       session.io.err(`${exit === 0 ? '' : 'if it was created, '}${clean(advice[0] ?? '')}\n`)

@@ -126,7 +126,7 @@ async function show(session: Session): Promise<number> {
       if (!isSilent || !(await showWaiting(session, name))) throw error
     })
     if (shown === undefined) return 0
-    // Only a terminal gets the last backup. Scripts have `backup list`, which reads the repository itself.
+    // The last backup is shown only at a terminal. Scripts use `backup list`, which reads the repository itself.
     const isRead = session.io.stdoutTty && session.isText
     const jobs = isRead ? await session.get('job.list', {}, ACCESS_MS).catch(() => []) : undefined
     const lastBackup = jobs && lastBackupText(shown.value, jobs, session.io.nowMs())

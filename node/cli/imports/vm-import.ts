@@ -119,7 +119,7 @@ async function showPlan(session: Session, source: Source, planned: Translated): 
   const warnings = await rehearse(session, source, planned).then(
     () => [],
     (error: unknown) => {
-      // Without a peer, the dry run only translates the spec, which has succeeded.
+      // A dry run that has reached no peer exits with 0, because it can only translate the spec.
       if (session.peer !== '') exit = envelopeOf(error, '').exit
       return [`the import would fail: ${whyOfNameless(error) ?? envelopeOf(error, '').message}`]
     },

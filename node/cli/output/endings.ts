@@ -74,7 +74,7 @@ const FILE_SAVED = instead<{ path?: string; bytes: number }>(
 const RIGHTS: Ending = { otherwise: 'the sites have the rights above' }
 const POLICY: Ending = { otherwise: 'the policy is in force' }
 
-/** Without --site, `fleet resume` answers with the whole fleet, and prints its own last line. */
+/** Returns the ending of a fleet command for one site. `fleet resume` without --site prints its own last line. */
 const fleetAtSite = (done: string): Ending =>
   below<Named & { site?: string }>(({ name, site }) => site && `fleet ${name} ${done} at ${site}`)
 

@@ -63,7 +63,7 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
         .map(jobOf),
       events: events
         .filter(({ code }) => !DETAILS.has(code))
-        // Of the same event several times in a row, only the last is shown.
+        // The page shows an event only once if a peer has repeated it several times in a row.
         .filter(({ peerId, text }, at, all) => all[at + 1]?.text !== text || all[at + 1]?.peerId !== peerId)
         .slice(-EVENTS)
         .toReversed()

@@ -203,7 +203,7 @@ function* perform(own: Memory, step: Step, fleet: SiteFleet): Routine {
   yield* createNew(context, params, images, vm)
 }
 
-/** For so long after its site has lost a host, a VM that a fleet creates counts as the replacement of a lost VM. */
+/** A fleet's new VM counts as the replacement of a lost VM if its site has lost a host within this time. */
 const REPLACEMENT_MS = 7 * 86_400_000
 
 /** Returns whether a host of this site was lately removed with its VMs, as when a spare replaces it. */
