@@ -121,6 +121,8 @@ async function openAll(
   const host = procFacts({ folder: config.dataDir })
   const storePool = pools.find(({ name }) => name === config.store.pool)
   const storeDisk = (): Room => storePool?.room() ?? host.disk()
+  const measureStoreDisk = (done: () => void): void =>
+    storePool === undefined ? done() : void storePool.refreshRoom().then(done)
   const chunks = must(
     await openChunkStore(folder('chunks'), {
       keys,
@@ -275,7 +277,7 @@ async function openAll(
     gateway,
     backups,
     power: hostSwitch(config.sleep),
-    host: { ...host, storeDisk, ...(checks && { failedChecks: checks.failed }) },
+    host: { ...host, storeDisk, measureStoreDisk, ...(checks && { failedChecks: checks.failed }) },
     diagnose: (profileMs, done) =>
       answer(done, async () => (await import('./observation/diagnosis.ts')).diagnose(config, profileMs)),
     vitals: vitalsOf(),

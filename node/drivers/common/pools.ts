@@ -124,7 +124,7 @@ export class Pool implements Mount {
   #fault: Reason | undefined = because('other', 'does not answer')
   #present = new AbortController()
   #looking: Promise<void> | undefined
-  #isMeasuring = false
+  #measuring: Promise<void> | undefined
   #hasChunks = false
   /** The pool's record as it was when this peer started. */
   readonly #atStart: PoolRecord | undefined
@@ -221,13 +221,15 @@ export class Pool implements Mount {
 
   /** Returns the total and free space from the previous call or probe, and refreshes them in the background. */
   room(): Room {
-    if (!this.#isMeasuring && !this.isAway) {
-      this.#isMeasuring = true
-      void this.#measure()
-        .catch(() => {})
-        .finally(() => (this.#isMeasuring = false))
-    }
+    void this.refreshRoom()
     return this.#room
+  }
+
+  /** Measures the pool's space. It resolves when `room` has the new figures, or when the pool turns out to be unavailable. */
+  refreshRoom(): Promise<void> {
+    return (this.#measuring ??= this.guard(() => this.#measure())
+      .catch(() => {})
+      .finally(() => (this.#measuring = undefined)))
   }
 
   /** Returns the pool's state, or undefined if the pool is neither configured nor in use. */

@@ -27,6 +27,8 @@ export type HostFacts = {
   disk(): { readonly totalBytes: number; readonly freeBytes: number }
   /** Returns the total and free space of the file system that gets new chunks, which may be a pool's. */
   readonly storeDisk?: HostFacts['disk']
+  /** Brings the figures of `storeDisk` up to date. Those of a pool are otherwise as old as its last probe. */
+  readonly measureStoreDisk?: (done: () => void) => void
   /**
    * Tests the data folder by syncing a file, after a write to it if `writesData` is set. On a disk that hangs, `done` is
    * called only when the disk answers again.

@@ -27,6 +27,8 @@ type Ports = {
   readonly chunks: Pick<ChunkStore, 'bytes'>
   /** Returns the size and the free space of the chunk store's file system. */
   readonly disk: () => { readonly totalBytes: number; readonly freeBytes: number }
+  /** Brings the figures of `disk` up to date. It is called before anything is refused or deleted for lack of space. */
+  readonly measureDisk: (done: () => void) => void
   /** The configured quota. Without a quota, only the disk limits images. */
   readonly quota: Quota | undefined
 }
@@ -105,15 +107,20 @@ export class StorageQuota {
     let size = 0
     let afterReserve: (() => void) | undefined
     let isReserving = false
+    let isMeasuring = false
     const end = (failure: Failure): void => {
       if (state !== 'over') stop(failure)
       state = 'over'
     }
     const check = (): void => {
-      const { disk, quota } = this.#unused()
-      const overBytes = -Math.min(disk, quota)
-      // The content did not compress as estimated, so the refusal names its full size.
-      if (overBytes > 0) end(this.#refusal(what, Math.max(size, overBytes)))
+      if (isMeasuring || this.#unusedBytes() >= 0) return
+      isMeasuring = true
+      this.#ports.measureDisk(() => {
+        isMeasuring = false
+        const overBytes = -this.#unusedBytes()
+        // The content did not compress as estimated, so the refusal names its full size.
+        if (overBytes > 0) end(this.#refusal(what, Math.max(size, overBytes)))
+      })
     }
     return {
       check,
@@ -145,12 +152,13 @@ export class StorageQuota {
   /** Fails if `reserve` would fail now. Nothing is reserved or deleted. */
   *canReserve(what: string, bytes: number): Routine {
     if (this.#freeBytes() >= bytes) return
+    yield* suspend(this.#ports.measureDisk)
     const deletable = yield* this.#keptCopies.findDeletable()
     if (this.#freeBytes() + deletable.bytes < bytes) refuse(this.#refusal(what, bytes))
   }
 
   *#freeAndReserve(what: string, bytes: number): Routine<Reservation> {
-    yield* suspend((resume) => this.#garbage.freeSpace(resume))
+    yield* this.#collectGarbage()
     if (this.#freeBytes() < bytes) yield* this.#deleteKeptCopies(bytes)
     return this.#freeBytes() >= bytes ? this.#addReservation(bytes) : refuse(this.#refusal(what, bytes))
   }
@@ -163,8 +171,13 @@ export class StorageQuota {
     for (const copy of deletable.copies) {
       if (this.#freeBytes() >= neededBytes) return
       yield* attempt(this.#keptCopies.delete(copy, {}))
-      yield* suspend((resume) => this.#garbage.freeSpace(resume))
+      yield* this.#collectGarbage()
     }
+  }
+
+  *#collectGarbage(): Routine {
+    yield* suspend((resume) => this.#garbage.freeSpace(resume))
+    yield* suspend(this.#ports.measureDisk)
   }
 
   #addReservation(bytes: number): Reservation {
@@ -196,8 +209,12 @@ export class StorageQuota {
   }
 
   #freeBytes(): number {
+    return this.#unusedBytes() - this.#reservedBytes()
+  }
+
+  #unusedBytes(): number {
     const { disk, quota } = this.#unused()
-    return Math.min(disk, quota) - this.#reservedBytes()
+    return Math.min(disk, quota)
   }
 
   /** Returns the bytes that are left of the disk and of the quota, without regard to reservations. */

@@ -62,7 +62,7 @@ type Ports = {
   readonly downloads: Pick<Downloads, 'damaged' | 'pull'>
   readonly events: Events
   readonly gateway: Gateway
-  readonly host: Pick<HostFacts, 'disk' | 'storeDisk'>
+  readonly host: Pick<HostFacts, 'disk' | 'storeDisk' | 'measureStoreDisk'>
   readonly manifests: ManifestStore
   readonly store: Store
   /** Returns the reachable peers. */
@@ -125,7 +125,8 @@ export class Retention {
     this.keptCopies = new KeptCopies(ports, this.#facts, this.remoteCopies)
     const disk = (): { totalBytes: number; freeBytes: number } =>
       ports.host.storeDisk?.() ?? ports.host.disk()
-    this.quota = new StorageQuota({ ...ports, disk, quota }, this.keptCopies, this.garbage)
+    const measureDisk = ports.host.measureStoreDisk ?? ((done) => done())
+    this.quota = new StorageQuota({ ...ports, disk, measureDisk, quota }, this.keptCopies, this.garbage)
     const imageDamaged = (image: ImageId): void => {
       this.held.forget(image)
       ports.downloads.damaged(image)

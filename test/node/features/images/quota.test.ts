@@ -49,17 +49,38 @@ function scene(seed: number, others: readonly Image[], quota: Quota | undefined,
   }
   const ports = { chunks, manifests, disks, clock: sim.life.clock, directory: sim.directory }
   const kept = new KeptCopies(ports, facts, host.remoteCopies)
-  const disk = () => ({ totalBytes: diskBytes, freeBytes: diskBytes - chunks.bytes() })
+  const pool = { wasFull: false }
+  const disk = () => ({ totalBytes: diskBytes, freeBytes: pool.wasFull ? 0 : diskBytes - chunks.bytes() })
+  const measureDisk = (done: () => void): void => {
+    if (!pool.wasFull) return done()
+    stage.stage.world.after(5, () => {
+      pool.wasFull = false
+      done()
+    })
+  }
   const garbage = new GarbageCollection({ chunks, manifests, gateway: nothingOutside(stage.stage.world) })
-  const storage = new StorageQuota({ ...ports, disk, quota }, kept, garbage)
+  const storage = new StorageQuota({ ...ports, disk, measureDisk, quota }, kept, garbage)
   const reserve = (bytes: number): Outcome<Reservation> | undefined => {
     const answers: Outcome<Reservation>[] = []
     storage.reserve('image x', bytes, (outcome) => answers.push(outcome))
     stage.run(60_000)
     return answers[0]
   }
-  return { stage, host, disks, kept, garbage, storage, reserve }
+  return { stage, host, disks, kept, garbage, storage, reserve, pool }
 }
+
+test('a pool that was full at its last probe is measured again before anything is refused or deleted', (t) => {
+  const { disks, pool, reserve, stage, storage } = scene(1, images.slice(0, 2), undefined)
+  pool.wasFull = true
+  t.true(reserve(KIB)?.ok)
+  t.is(disks.keptCopies().length, 2)
+
+  pool.wasFull = true
+  const stops: Failure[] = []
+  storage.watch('image x', (failure) => stops.push(failure)).expects(KIB)
+  stage.run(60_000)
+  t.deepEqual(stops, [])
+})
 
 test('free space is what quota and disk leave, without what is reserved', (t) => {
   const { storage, reserve, host } = scene(1, [], { bytes: 200 * KIB })
