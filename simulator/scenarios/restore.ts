@@ -29,10 +29,10 @@ const REFUSED_MS = { least: 1_000, range: 2_000 }
 const CANCELS_MS = 700
 /**
  * The share of restores in which the host fails right after it has offered a moving VM to its destination. The
- * destination then stalls until about the time when the host returns.
+ * destination then stalls until shortly after the host has returned and caught up.
  */
 const OFFERED_SHARE = 0.3
-const STALL_MS = { least: 1_500, range: 3_000 }
+const STALL_MS = { afterReturn: 600, most: 8_000 }
 /**
  * The time for a move's offer to arrive, and for the source's mark (the file that reveals a restored data folder) to
  * reflect its promise never to run the VM again.
@@ -111,6 +111,7 @@ function turnBack(
   if (host === undefined) return
   const backup = host.backup()
   const then = heldBy(host)
+  let onReturn = (): void => {}
   const strike = (): void => {
     // The restore is skipped if nothing was written since the backup, or only so recently that the mark file, which
     // reveals a restored data folder, does not show it yet.
@@ -132,7 +133,7 @@ function turnBack(
     refused.add(host)
     moment('a store was put back')
     world.after(DOWN_MS, () => host.start())
-    world.after(DOWN_MS + dice.within(REFUSED_MS), () => replace(cluster, host, moment))
+    world.after(DOWN_MS + dice.within(REFUSED_MS), () => replace(cluster, host, moment, onReturn))
   }
   if (!dice.chance(OFFERED_SHARE)) return void world.after(dice.within(OLD_MS), strike)
   operators.evacuate(host)
@@ -140,7 +141,10 @@ function turnBack(
     moment('with an offer that is still open')
     // The move's destination stalls, so that it becomes the VM's host at about the time when the source is back.
     destination.life.pause()
-    world.after(dice.within(STALL_MS), () => destination.life.resume())
+    const resume = (): void => destination.life.resume()
+    const lateMs = dice.below(STALL_MS.afterReturn)
+    onReturn = () => world.after(lateMs, resume)
+    world.after(STALL_MS.most, resume)
     world.after(OFFER_MS, strike)
   })
 }
@@ -165,7 +169,12 @@ function whenOffered(
   else if (world.nowMs < untilMs) world.after(POLL_MS, () => whenOffered(cluster, host, untilMs, then))
 }
 
-function replace({ world }: Cluster, host: SimHost, moment: (name: string) => void): void {
+function replace(
+  { world }: Cluster,
+  host: SimHost,
+  moment: (name: string) => void,
+  onReturn: () => void,
+): void {
   if (host.node?.context.binding.mismatch === undefined)
     throw new Violation('bound', `${host.terms.name} takes part with a store that was put back`)
   moment('refused')
@@ -179,6 +188,7 @@ function replace({ world }: Cluster, host: SimHost, moment: (name: string) => vo
       if (node === undefined) return
       if (node.context.unconfirmedGrants.whyCatchingUp() !== undefined) return void world.after(100, poll)
       moment('believed again')
+      onReturn()
     }
     poll()
   })
