@@ -75,10 +75,6 @@ const GUEST_WHY: Readonly<Record<string, readonly [say: string, next: (vm: strin
   off: ['the VM is off', (vm) => `godwit vm start ${vm}`],
   ended: ['the VM was shut down, or has moved', (vm) => `godwit vm show ${vm}`],
   'no-card': ['the VM has no NIC', (vm) => `godwit vm console ${vm}`],
-  booting: [
-    'it does not answer yet, and the guest may still be booting',
-    (vm) => `again in a minute; godwit vm logs ${vm} shows how far it is`,
-  ],
   'no-address': ['its host knows no address of it', (vm) => `in ${vm}: install qemu-guest-agent`],
   layout: [
     'machine layout 1 has none',
@@ -1001,8 +997,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   GUEST_UNREACHABLE: {
     retry: false,
     exit: 4,
-    say: (f) => `the ${f.what} of ${f.vm} cannot be reached: ${GUEST_WHY[f.why]?.[0] ?? f.why}`,
-    next: (f) => (Object.hasOwn(GUEST_WHY, f.why) ? GUEST_WHY[f.why]?.[1](f.vm) : undefined),
+    say: (f) =>
+      `the ${f.what} of ${f.vm} cannot be reached: ${GUEST_WHY[f.why]?.[0] ?? f.why}${f.mayBeBooting === true ? ' yet, and the guest may still be booting' : ''}`,
+    next: (f) => {
+      if (f.mayBeBooting === true) return `again in a minute; godwit vm logs ${f.vm} shows how far it is`
+      return Object.hasOwn(GUEST_WHY, f.why) ? GUEST_WHY[f.why]?.[1](f.vm) : undefined
+    },
   },
   MOVE_REFUSED: {
     retry: false,

@@ -262,6 +262,8 @@ export type Failure =
       vm: string
       what: 'console' | 'screen' | 'agent' | `port ${number}`
       why: string
+      /** Set if the guest was started so recently that its agent may not run yet. */
+      mayBeBooting?: boolean
     }
   | { code: 'MOVE_REFUSED'; vm: string; why: Words; next?: string; cause?: Cause }
   | { code: 'MOVE_CANCELLED'; vm: string; why: Words; next?: string }

@@ -81,7 +81,7 @@ export async function visit(
         const told = decodeFailure(message.failure)
         // These two reasons advise installing the agent, which a booting guest may just not have started yet.
         const lacksAgent = told.code === 'GUEST_UNREACHABLE' && ['silent', 'no-address'].includes(told.why)
-        failure = new GodwitError(lacksAgent && mayBeBooting ? { ...told, why: 'booting' } : told)
+        failure = new GodwitError(lacksAgent && mayBeBooting ? { ...told, mayBeBooting } : told)
         events.failed?.(failure)
       },
       closed: () => events.closed(failure),

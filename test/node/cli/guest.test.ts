@@ -148,17 +148,29 @@ test('vm cp sends what a link leads to under the name of the link', async (t) =>
   )
 })
 
+const WITHOUT_AGENT = guest((stream) => ({
+  data() {},
+  ended() {
+    const failure: Failure = { code: 'GUEST_UNREACHABLE', vm: 'web', what: 'agent', why: 'silent' }
+    stream.control({ kind: 'bye', failure: encodeFailure(failure) })
+    stream.close()
+  },
+}))
+
+test('a booting guest gets other advice, and scripts get the same reason', async (t) => {
+  const peer = await served({ ...WITHOUT_AGENT, 'vm.exec': { ...TICKET, mayBeBooting: true } })
+  const io = fakeIo()
+  t.not(await runCli(['--socket', peer.socket, '-o', 'json', 'vm', 'exec', 'web', 'id'], io), 0)
+  t.like(JSON.parse(io.stderr), {
+    message: 'the agent of web cannot be reached: it does not answer yet, and the guest may still be booting',
+    next: 'again in a minute; godwit vm logs web shows how far it is',
+    details: { why: 'silent', mayBeBooting: true },
+  })
+  await peer.end()
+})
+
 test('a guest without an agent is a failure with a next step', async (t) => {
-  const failure: Failure = { code: 'GUEST_UNREACHABLE', vm: 'web', what: 'agent', why: 'silent' }
-  const peer = await served(
-    guest((stream) => ({
-      data() {},
-      ended() {
-        stream.control({ kind: 'bye', failure: encodeFailure(failure) })
-        stream.close()
-      },
-    })),
-  )
+  const peer = await served(WITHOUT_AGENT)
   const io = fakeIo()
   t.not(await runCli(['--socket', peer.socket, 'vm', 'exec', 'web', 'id'], io), 0)
   t.regex(
