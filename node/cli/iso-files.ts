@@ -2,11 +2,11 @@
 import { existsSync, statSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
-import { JOB_TIMEOUT, START_MS } from './commands/job.ts'
+import { runImport } from './commands/job.ts'
 import { unless, usage } from './failures.ts'
 import { readByPeer } from './named-files.ts'
-import { durationOf, type Session } from './session.ts'
-import { exitOf, follow, summary } from './waits/job.ts'
+import type { Session } from './session.ts'
+import { exitOf, summary } from './waits/job.ts'
 
 type Spec = { readonly disks?: readonly { readonly image?: string; readonly media?: string }[] }
 type Iso = { readonly typed: string; readonly name: string; readonly bytes: number }
@@ -59,10 +59,7 @@ async function namesImage(session: Session, { typed }: Iso): Promise<boolean> {
 async function importIso(session: Session, { name, typed }: Iso): Promise<string | number> {
   let image = name
   const run = async (path: string, needs?: 'command'): Promise<number> => {
-    const { job } = await session.get('image.import', { name, path, replace: true }, START_MS)
-    const timeoutMs = session.timeoutOr(durationOf('--timeout', JOB_TIMEOUT))
-    const terms = { timeoutMs, needsCommand: needs !== undefined, begun: { kind: 'image-import' } } as const
-    const end = await follow(session, job, terms)
+    const end = await runImport(session, { name, path, replace: true }, needs)
     if ('job' in end) {
       image = end.job.result['image'] ?? name
       session.note(summary(end.job).split('\n')[0] ?? '')

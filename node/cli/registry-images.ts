@@ -8,11 +8,11 @@ import {
   parseReference,
   REFERENCE_FORM,
 } from '../../storage/images/container-source.ts'
-import { JOB_TIMEOUT, START_MS } from './commands/job.ts'
+import { runImport } from './commands/job.ts'
 import { storedLogin } from './credentials/registry-login.ts'
 import { usage } from './failures.ts'
-import { durationOf, type Session } from './session.ts'
-import { exitOf, follow } from './waits/job.ts'
+import type { Session } from './session.ts'
+import { exitOf } from './waits/job.ts'
 
 /** Matches what only the name in a registry can have: a tag, a digest or a host. */
 const OF_REGISTRY = /[:@]|\..*\//
@@ -61,11 +61,6 @@ export async function importFromRegistry(
     arch: archNamed(session.text('arch') ?? ''),
     login: await storedLogin(session, parsed, undefined),
   }
-  const { job } = await session.get(
-    'image.import',
-    { name, path, container, project: session.text('project') },
-    START_MS,
-  )
-  const timeoutMs = session.timeoutOr(durationOf('--timeout', JOB_TIMEOUT))
-  return exitOf(await follow(session, job, { timeoutMs, begun: { kind: 'image-import' } })) || image
+  const params = { name, path, container, project: session.text('project') }
+  return exitOf(await runImport(session, params)) || image
 }

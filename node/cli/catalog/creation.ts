@@ -6,10 +6,10 @@ import { randomInt } from 'node:crypto'
 import { clean } from '../../base/text.ts'
 import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { CATALOG_NAME } from '../commands/arguments.ts'
-import { JOB_TIMEOUT, START_MS } from '../commands/job.ts'
+import { runImport } from '../commands/job.ts'
 import { unless, usage } from '../failures.ts'
-import { durationOf, type Session } from '../session.ts'
-import { exitOf, follow } from '../waits/job.ts'
+import type { Session } from '../session.ts'
+import { exitOf } from '../waits/job.ts'
 import { ANSWER_MS } from '../waits/wait.ts'
 import type { CloudImage } from '../../rpc/views.ts'
 import { defaultUserData } from '../../vm/cloud-defaults.ts'
@@ -104,7 +104,9 @@ async function obtainListed(
       session.note(`${listed.name} would be downloaded from ${listed.url}`)
       return create(blank)
     }
-    const exit = await download(session, listed, (source) => importAs(session, listed.image, source))
+    const exit = await download(session, listed, (source) =>
+      runImport(session, { name: listed.image, ...source }).then(exitOf),
+    )
     if (exit !== 0) {
       session.note(`${given.name} was not created: repeat the command.`)
       return exit
@@ -155,12 +157,6 @@ function withDefaults(
 
 const newPassword = (): string =>
   Array.from({ length: 12 }, () => LETTERS[randomInt(LETTERS.length)]).join('')
-
-async function importAs(session: Session, name: string, source: object): Promise<number> {
-  const { job } = await session.get('image.import', { name, ...source }, START_MS)
-  const timeoutMs = session.timeoutOr(durationOf('--timeout', JOB_TIMEOUT))
-  return exitOf(await follow(session, job, { timeoutMs, begun: { kind: 'image-import' } }))
-}
 
 function howToLogIn(vm: string, user: string, password: string | undefined, hasKey: boolean): string[] {
   const line = (...words: string[]): string => shellWords(['godwit', 'vm', ...words])

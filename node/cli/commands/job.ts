@@ -6,7 +6,7 @@ import type { Command } from '../command.ts'
 import { confirmed, YES } from '../input/confirmation.ts'
 import { unlessOlder, usage } from '../failures.ts'
 import { follow, type FollowTerms, type JobEnd, summary } from '../waits/job.ts'
-import type { Session } from '../session.ts'
+import { durationOf, type Session } from '../session.ts'
 import { showOrWatch } from '../output/watch.ts'
 import { skippedIn } from '../../rpc/skipped-parts.ts'
 import { EXIT_PARTIAL, warnOfSkipped } from '../output/skipped-text.ts'
@@ -172,6 +172,17 @@ export async function runJob(session: Session, method: JobMethod, params: object
 export async function runStep(session: Session, method: JobMethod, params: object): Promise<JobEnd> {
   const { job } = await session.get(method, params, START_MS)
   return follow(session, job, { needsCommand: true })
+}
+
+/** Imports an image that this command needs, and waits as long as `image import` would. No summary is printed. */
+export async function runImport(session: Session, params: object, needs?: Needs): Promise<JobEnd> {
+  const { job } = await session.get('image.import', params, START_MS)
+  const timeoutMs = session.timeoutOr(durationOf('--timeout', JOB_TIMEOUT))
+  return follow(session, job, {
+    timeoutMs,
+    needsCommand: needs !== undefined,
+    begun: { kind: 'image-import' },
+  })
 }
 
 /** The answer to starting a job. `batch` is the parent job, if this job is a step of a batch. */
