@@ -2,7 +2,7 @@
  * Handles `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the
  * log.
  */
-import { FLEETS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
+import { FLEETS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Origin } from '../../../protocols/points.ts'
@@ -14,7 +14,6 @@ import { requestOf } from '../../placement/hosts.ts'
 import { withMachine } from '../../placement/new-machine.ts'
 import { withholds } from '../../reconcile/user-data.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
-import { missingDependency } from '../../state/dependencies.ts'
 import { homeOf, isRemoved } from '../../state/mesh.ts'
 import type { Ticket } from '../../state/queue.ts'
 import { overQuota } from '../../state/quotas.ts'
@@ -222,9 +221,7 @@ function* create(context: Context, order: Order): Routine<Created> {
   try {
     if (dryRun) {
       refuseIf(whyNoAddresses(context, vm))
-      // The log's remaining checks are called directly. A rehearsal would parse every spec of a large site again.
-      const missing = level >= RENAMED_DEPENDENCIES ? missingDependency(state, vm) : undefined
-      if (missing !== undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: missing })
+      // The log's remaining check is called directly. A rehearsal would parse every spec of a large site again.
       refuseIf(full(state))
       return answer
     }
