@@ -11,6 +11,7 @@ import type { GroupView, JobView, PeerView, VmView } from '../../node/rpc/views.
 import { FEATURE_LEVEL, FIRST_RELEASE_LEVEL } from '../../protocols/features.ts'
 import { counted, createGuest, finished, guestsOn, importGuest, newest, vmNamed } from '../e2e/guests.ts'
 import { LAUNCHER, Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { hasGuestfish } from '../../node/drivers/qemu/guestfish.ts'
 import { leastOf } from '../node/api/samples.ts'
 import { FIRST, launcherOf, released } from './released.ts'
 
@@ -69,7 +70,7 @@ function questions(
   const { peer, vm, free, n } = about
   const path = join(mesh.folder, `file-${n}`)
   const ofBackups = (
-    ['open', 'list', 'create', 'restore', 'recover', 'verify', 'prune', 'drill'] as const
+    ['open', 'list', 'create', 'restore', 'recover', 'verify', 'prune', 'drill', 'files'] as const
   ).map((verb) => {
     const params = leastOf(OPERATIONS[`backup.${verb}`].params, {
       name: 'none',
@@ -79,6 +80,10 @@ function questions(
   })
   return {
     ...Object.fromEntries(ofBackups),
+    'backup.load': {
+      params: { name: 'none', path: join(path, 'missing') },
+      refused: [hasGuestfish() ? 'BACKUP_PLACE' : 'TOOL_MISSING'],
+    },
     'site.protect': { params: { changes: {} }, refused: ['FEATURE_OFF'] },
     'vm.snapshot.group': { params: { names: ['none', 'nor'], snapshot: 'x' }, refused: ['NOT_FOUND'] },
     'vm.import': {
@@ -159,7 +164,7 @@ function questions(
       params: { name: `file-${n}`, to: `renamed-${n}` },
       refused: ['NOT_FOUND', 'FEATURE_OFF'],
     },
-    'image.remove': { params: { name: 'guest', dryRun: true }, refused: ['NOT_FOUND'] },
+    'image.remove': { params: { name: 'guest', dryRun: true }, refused: ['NOT_FOUND', 'FEATURE_OFF'] },
     'image.prune': { params: { dryRun: true } },
     'job.show': { params: { name: 'nojob' }, refused: ['NOT_FOUND'] },
     'job.cancel': { params: { name: 'nojob' }, refused: ['NOT_FOUND'] },
