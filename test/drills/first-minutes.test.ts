@@ -18,7 +18,7 @@ useQemu10()
 
 const mesh = new Mesh()
 const mirror = new Mirror()
-const env = { GODWIT_CATALOG: join(mesh.folder, 'catalog.yaml') }
+const env = { GODWIT_CATALOG: join(mesh.folder, 'catalog.yaml'), XDG_CONFIG_HOME: mesh.folder }
 let quay: Peer
 let ui: Ui
 let password = ''
