@@ -1,6 +1,7 @@
 /** What people read about each failure of errors.ts: a sentence, and what to type next. docs/reference/errors.md is printed from RULES. */
 import type { Code, Failure, FilePosition } from './errors.ts'
 import type { Spelled } from './phrases.ts'
+import { many } from './plural.ts'
 
 export type Rule<C extends Code> = {
   /** Whether the same request may succeed later without anyone changing anything. */
@@ -694,7 +695,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 4,
     say: (f) =>
-      `group ${f.group} has no quorum: of its ${f.voters} voters, these are unreachable: ${f.missing.join(', ')}` +
+      `group ${f.group} has no quorum: of its ${many(f.voters, 'voter')}, these are unreachable: ${f.missing.join(', ')}` +
       (f.pending ? '; the command may still be carried out' : ''),
     next: (f) =>
       `start one of them again (godwit raft health --group ${f.group}); ` +
@@ -1048,7 +1049,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   CHUNK_MISSING: {
     retry: true,
     exit: 4,
-    say: (f) => `this peer lacks ${f.chunks} chunks of image ${f.image}`,
+    say: (f) => `this peer lacks ${many(f.chunks, 'chunk')} of image ${f.image}`,
     next: (f) => `godwit image pull ${f.image}`,
   },
   CHUNK_CORRUPT: { retry: true, exit: 1, say: (f) => `chunk ${f.chunk} from ${f.from} is corrupt` },
@@ -1122,7 +1123,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 5,
     say: (f) =>
-      `no ${f.what} of ${brief(f.source)} within ${span(f.afterMs)}, with ${f.peers} peers connected`,
+      `no ${f.what} of ${brief(f.source)} within ${span(f.afterMs)}, with ${many(f.peers, 'peer')} connected`,
     next: () => 'the same command with --peer ADDRESS:PORT or --dht; it continues where it stopped',
   },
   SOURCE_REFUSED: { retry: true, exit: 1, say: (f) => `${brief(f.source)}: ${f.why}` },

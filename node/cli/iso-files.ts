@@ -6,7 +6,8 @@ import { runImport } from './commands/job.ts'
 import { unless, usage } from './failures.ts'
 import { readByPeer } from './named-files.ts'
 import type { Session } from './session.ts'
-import { exitOf, summary } from './waits/job.ts'
+import { exitOf } from './waits/job.ts'
+import { summary } from './output/job-summary.ts'
 
 type Spec = { readonly disks?: readonly { readonly image?: string; readonly media?: string }[] }
 type Iso = { readonly typed: string; readonly name: string; readonly bytes: number }

@@ -5,12 +5,13 @@
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { agreed, asksOperator } from './input/confirmation.ts'
 import { humanBytes } from './output/human.ts'
-import { follow, summary } from './waits/job.ts'
+import { follow } from './waits/job.ts'
 import type { Answer } from '../rpc/operations.ts'
 import type { Session } from './session.ts'
 import { onceStored } from './waits/volume.ts'
 import { CONTAINER } from '../vm/runtimes.ts'
 import { typedIsos } from './iso-files.ts'
+import { summary } from './output/job-summary.ts'
 
 /** An image that was downloaded, or that a dry run takes as downloaded. */
 type Obtained = { readonly name: string; readonly bytes: number }

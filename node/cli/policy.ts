@@ -47,9 +47,13 @@ async function change(
   const dryRun = session.has('dryRun')
   const answered = await session.ask(method, { ...params, site: session.text('site'), dryRun })
   const { changed = [], effective, site, version, written } = answered.value
+  // Without `from`, a person would read `lasts: 10m to 15m` as a range.
+  const changes = session.isForPerson
+    ? changed.map((line) => line.replace(/: (?=.+ to )/, ': from '))
+    : changed
   const lines = [
     `site ${site} ${dryRun ? 'would have' : 'has'} version ${version} of its policy`,
-    ...(changed.length > 0 ? changed : ['no value changes']),
+    ...(changes.length > 0 ? changes : ['no value changes']),
   ]
   if (session.isText) session.io.out(clean(`${lines.join('\n  ')}\n`))
   else await session.show('policy', answered)

@@ -119,8 +119,7 @@ async function perform(session: Session, command: Command, program: Parser): Pro
     if (!isAtTerminal(session) && !session.has('yes')) session.warn([risk])
     if (!(await agreed(session, `${risk} ${question}`))) return 1
   }
-  const isRead = session.io.stdoutTty && session.isText
-  const ending = isRead ? (await import('./output/endings.ts')).ENDINGS[command.name] : undefined
+  const ending = session.isForPerson ? (await import('./output/endings.ts')).ENDINGS[command.name] : undefined
   const run = (): Promise<number> => runForNames(session, command)
   return ending === undefined ? run() : session.endWith(ending, run)
 }

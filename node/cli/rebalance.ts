@@ -6,8 +6,9 @@ import type { AddedHost, BalanceView } from '../rpc/operations/balance.ts'
 import type { JobView } from '../rpc/views.ts'
 import { showStarted } from './commands/job.ts'
 import { usage } from './failures.ts'
-import { follow, summary } from './waits/job.ts'
+import { follow } from './waits/job.ts'
 import type { Session } from './session.ts'
+import { summary } from './output/job-summary.ts'
 
 const HAS_STEPS = 20
 const PLANNING_MS = 60_000

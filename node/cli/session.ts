@@ -12,7 +12,7 @@ import { VERSION } from '../base/version.ts'
 import { FORMATS, type Io, type Values, type Words } from './invocation.ts'
 import { PARTIAL, Refused, usage } from './failures.ts'
 import { type Output, parseFormat, render } from './output/formats.ts'
-import { withTypedSites } from './output/hints.ts'
+import { messageAsTyped } from './output/hints.ts'
 import { askOlder } from '../features/older-peers/command-requests.ts'
 import { locate } from './socket-path.ts'
 import { type Selection, select } from './output/selection.ts'
@@ -75,6 +75,8 @@ type Shared = {
   ending?: Ending
   /** The lines that say what has happened, which are printed after all other output. */
   readonly lastLines: string[]
+  /** The notes that say what a change has led to, which are printed after those lines. */
+  readonly lastNotes: string[]
 }
 
 /** An answer to print. `failures` are the errors for the command's other names, which become part of the JSON. */
@@ -97,6 +99,8 @@ export class Session implements Typed {
   readonly output: Output
   /** Whether the output is a table for people. */
   readonly isText: boolean
+  /** Whether that table goes to a terminal, so that a person reads the command's messages. */
+  readonly isForPerson: boolean
   /** Whether the output is JSON. Failures are then printed as JSON too. */
   readonly isJson: boolean
   readonly timeoutMs: number
@@ -117,6 +121,7 @@ export class Session implements Typed {
     this.flags = flags
     this.output = outputOf(io, values)
     this.isText = ['table', 'wide'].includes(this.output.format)
+    this.isForPerson = io.stdoutTty && this.isText
     this.isJson = ['json', 'jsonl'].includes(this.output.format)
     this.timeoutMs = durationOf('--timeout', this.text('timeout') ?? timeout)
     this.#timeout = timeout
@@ -126,6 +131,7 @@ export class Session implements Typed {
       answers: new Map(),
       warnings: new Set(),
       lastLines: [],
+      lastNotes: [],
     }
     this.#sink = sink
   }
@@ -294,7 +300,8 @@ export class Session implements Typed {
         ...(failures.length > 0 && { failures }),
       }
       if (page.nextPageToken !== undefined) this.note(`more items follow: --page-token ${page.nextPageToken}`)
-      if (page.items.length === 0 && output.format === 'table') this.note('none')
+      const isConcluded = this.#shared.lastLines.length > 0
+      if (page.items.length === 0 && output.format === 'table' && !isConcluded) this.note('none')
     }
     shown = { ...shown, warnings: [...shown.warnings, ...warnings] }
     this.io.out(await render(shown, { ...output, nowMs: this.io.nowMs() }))
@@ -307,7 +314,7 @@ export class Session implements Typed {
   }
 
   note(text: string): void {
-    if (!this.has('quiet')) this.io.err(`${clean(withTypedSites(text, this.words))}\n`)
+    if (!this.has('quiet')) this.io.err(`${clean(messageAsTyped(text, this))}\n`)
   }
 
   /** Keeps a line that says what has happened for the end of the command. Only a terminal gets it. */
@@ -318,7 +325,7 @@ export class Session implements Typed {
   /** Prints a note at once for a pipe, and as a last line for a terminal. */
   noteLast(text: string): void {
     if (this.#shared.ending === undefined) this.note(text)
-    else this.conclude(text)
+    else this.#shared.lastNotes.push(text)
   }
 
   /** Tells a script that a dry run has changed nothing. At a terminal, `endWith` says so for every command. */
@@ -328,10 +335,10 @@ export class Session implements Typed {
 
   /** Runs a command that may change something, and then prints what has happened. */
   async endWith(ending: Ending, run: () => Promise<number>): Promise<number> {
-    const { lastLines } = this.#shared
+    const { lastLines, lastNotes } = this.#shared
     this.#shared.ending = ending
     try {
-      const exit = await run()
+      const exit = await run().finally(() => lastLines.push(...lastNotes))
       if (this.has('dryRun')) lastLines.push(DRY_RUN_END)
       else if (exit === PARTIAL) lastLines.push('the command succeeded only in part: see the messages above')
       else if (exit === 0 && lastLines.length === 0 && ending.otherwise) lastLines.push(ending.otherwise)
@@ -344,7 +351,7 @@ export class Session implements Typed {
   /** Prints each warning once. Unlike notes, warnings are also printed with --quiet. */
   warn(texts: readonly string[] = []): void {
     const { warnings } = this.#shared
-    const shown = texts.map((text) => withTypedSites(text, this.words))
+    const shown = texts.map((text) => messageAsTyped(text, this))
     for (const text of shown) if (!warnings.has(text)) this.io.err(`warning: ${clean(text)}\n`)
     for (const text of shown) warnings.add(text)
   }

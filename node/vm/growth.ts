@@ -6,6 +6,7 @@
  */
 import type { VmSpec } from './spec.ts'
 import { MEMORY_SLOTS } from '../../protocols/limits.ts'
+import { many } from '../../protocols/plural.ts'
 
 type Spec = Pick<VmSpec, 'arch' | 'cpus' | 'machine' | 'memoryMiB' | 'pluggedCpus' | 'pluggedMiB' | 'runtime'>
 
@@ -52,7 +53,7 @@ export function whyNoGrowth(running: Spec, next: Pick<Spec, 'cpus' | 'memoryMiB'
   if (next.cpus < running.cpus || moreMiB < 0) return 'CPUs and memory cannot be taken out'
   if (!hasSockets(running))
     return 'its machine has no empty sockets: VMs for x86-64 have them from `--machine 4` on'
-  if (next.cpus > cpus) return `its machine has sockets for ${cpus} CPUs`
+  if (next.cpus > cpus) return `its machine has sockets for ${many(cpus, 'CPU')}`
   if (moreMiB === 0) return undefined
   if (mostMiB === undefined)
     return `a guest that starts with less than ${GROWS_FROM_MIB} MiB has no slots for memory`

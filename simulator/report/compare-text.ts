@@ -2,6 +2,7 @@
 import { clean } from '../../node/base/text.ts'
 import type { Comparison } from './comparison.ts'
 import { listed, type Terminal, wrapped } from './text.ts'
+import { many } from '../../node/endpoints/status/page/phrases.ts'
 
 /** The most changed lines of an input file that the terminal shows. The HTML page has all changed lines. */
 const LINES_MAX = 20
@@ -34,8 +35,8 @@ export async function compareText(
 }
 
 function changes(name: string, lines: readonly string[] | undefined): string {
-  if (lines === undefined) return `${name} differs in too many lines to list.\n`
+  if (lines === undefined) return `There are too many differences in ${name} to list.\n`
   const shown = lines.slice(0, LINES_MAX).map((line) => `  ${clean(line)}\n`)
   const left = lines.length - shown.length
-  return `${name} differs:\n${shown.join('')}${left > 0 ? `  and ${left} more lines\n` : ''}`
+  return `What differs in ${name} (- is A, + is B):\n${shown.join('')}${left > 0 ? `  and ${many(left, 'more line')}\n` : ''}`
 }

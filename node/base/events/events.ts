@@ -4,6 +4,7 @@
  * happened, `debug` is for finding out why.
  */
 import type { Level } from '../log.ts'
+import { many } from '../../../protocols/plural.ts'
 
 type Values = Readonly<Record<string, string | number>>
 export type Row<P> = {
@@ -65,8 +66,13 @@ const ofPeer = <P extends Peer>(level: Level, text: (place: string, params: P) =
 }
 const ofMany = (level: Level, verb: string): Row<Many> =>
   seen(
-    ({ sites }) => `${sites} other sites`,
-    row<Many>(level, 'peer', 'group', ({ peers, sites }) => `${peers} peers at ${sites} other sites ${verb}`),
+    ({ sites }) => many(sites, 'other site'),
+    row<Many>(
+      level,
+      'peer',
+      'group',
+      ({ peers, sites }) => `${many(peers, 'peer')} at ${many(sites, 'other site')} ${verb}`,
+    ),
   )
 
 /** Returns a function that makes rows of the event table that share a kind, a subject and some parameters. */
@@ -551,7 +557,7 @@ export const EVENTS = {
     ({ check }) => `its check ${check} passes again`,
   ),
   'host-note': worded('info', 'host', 'peer', 'guests have no control group: …'),
-  'store-note': worded('info', 'store', 'subject', 'the disk has changed 3 chunks, of 1 images'),
+  'store-note': worded('info', 'store', 'subject', 'the disk has changed 3 chunks, of 1 image'),
   'image-published': worded('info', 'publish', 'image', 'the image is published on …'),
 } as const
 

@@ -1,5 +1,6 @@
 /** The form of a column, a function for each type of value, and columns that several kinds of answers have. */
 import { humanAge, humanBytes, humanShare, humanTime } from '../output/human.ts'
+import { localTime } from '../input/times.ts'
 
 export type Cell = string | number | boolean | null
 export type Column<T = never> = {
@@ -18,6 +19,10 @@ export type Column<T = never> = {
   readonly narrow?: number
   /** An earlier name of the column, which --columns and --sort-by still accept. */
   readonly formerly?: string
+  /** A clearer name that a terminal shows above the column. --columns and --sort-by accept it too. */
+  readonly title?: string
+  /** Set if a terminal leaves the field out, because the command's last line has it. */
+  readonly isInLastLine?: true
   readonly right?: boolean
   /** Returns the raw value for CSV, sorting and filters: sizes in bytes, and times in ISO 8601. */
   readonly value: (item: T) => Cell
@@ -59,7 +64,7 @@ export const WIDE = { wide: true }
 
 /** Makes columns for one type of value. An unknown value is shown as a dash. */
 export const shownAs =
-  <V extends Cell>(text: (value: V, nowMs: number) => string, usual?: Layout) =>
+  <V extends Cell>(text: (value: V, nowMs: number, isBrief?: boolean) => string, usual?: Layout) =>
   <T>(
     key: string,
     value: (item: T) => V | null,
@@ -67,9 +72,9 @@ export const shownAs =
   ): Column<T> & Pick<Required<Column<T>>, 'text'> => ({
     key,
     value,
-    text: (item, nowMs) => {
+    text: (item, nowMs, isBrief) => {
       const known = value(item)
-      return known === null ? '-' : text(known, nowMs)
+      return known === null ? '-' : text(known, nowMs, isBrief)
     },
     ...usual,
     ...layout,
@@ -80,6 +85,8 @@ export const bytes = shownAs(humanBytes, { right: true })
 export const rate = shownAs((value: number) => `${humanBytes(value)}/s`, { right: true })
 export const share = shownAs(humanShare, { right: true })
 export const time = shownAs(humanTime)
+/** A point in time, which is local at a terminal and in UTC for a pipe. */
+export const moment = shownAs((iso: string, _, isBrief) => (isBrief ? localTime(iso) : iso))
 export const yesNo = shownAs((value: boolean) => (value ? 'yes' : 'no'))
 export const shortId = shownAs((id: string) => id.slice(0, 12))
 

@@ -1,7 +1,7 @@
 /** Columns of events. */
 import { plainText } from '../../base/events/plain-text.ts'
 import type { EventView, JournalCheckView, JournalView } from '../../rpc/views.ts'
-import { type Column, count, time, view, type Views } from './column.ts'
+import { type Column, count, time, view, type Views, moment } from './column.ts'
 
 /**
  * Returns an event's text and, for an observed event, its observer. A cut link looks the same from both ends, so it
@@ -40,7 +40,7 @@ const check = view<JournalCheckView>(
     'ok',
     { key: 'entry', value: (v) => v.badIndex },
     'why',
-    { key: 'at', value: (v) => v.badAt },
+    moment('at', (v) => v.badAt),
     { key: 'text', value: (v) => v.badText },
     { ...copied, wide: true },
   ],

@@ -148,7 +148,15 @@ export const IMAGES: Views = {
         value: (v) => v.frees ?? null,
         text: (v) => (v.frees === undefined ? '' : humanBytes(v.frees)),
       },
-      { key: 'goes', value: (v) => v.drops, text: (v) => (v.drops ? 'goes' : 'stays') },
+      {
+        key: 'goes',
+        title: 'delete',
+        value: (v) => v.drops,
+        text({ drops }, _, isBrief) {
+          if (isBrief) return drops ? 'yes' : 'no'
+          return drops ? 'goes' : 'stays'
+        },
+      },
       'why',
       { key: 'id', wide: true, value: (v) => v.id },
     ],
@@ -159,12 +167,14 @@ function planDetails(plan: PlanView): object {
   const { askedBytes, atMostChunks, blockChunks, chunks, guessedChunks } = plan
   const { links, manifestBytes, silent, unable } = plan
   return {
-    ...(blockChunks > 0 && { blocks: `for ${blockChunks} of ${chunks} chunks only new blocks are sent` }),
+    ...(blockChunks > 0 && {
+      blocks: `for ${blockChunks} of ${many(chunks, 'chunk')} only new blocks are sent`,
+    }),
     ...(guessedChunks > 0 && {
       estimate: `extrapolated for ${guessedChunks} of them; it may be off by a tenth`,
     }),
     ...(atMostChunks > 0 && {
-      'at most': `${atMostChunks} of ${chunks} chunks count as whole; less may be sent`,
+      'at most': `${atMostChunks} of ${many(chunks, 'chunk')} count as whole; less may be sent`,
     }),
     links: Object.fromEntries(
       links.map(({ near, peers, site, wireBytes, wireBytesMax, wireBytesMin }) => [

@@ -1,6 +1,6 @@
 /** Columns of `top` and `history`. */
 import type { LoadView } from '../../rpc/views.ts'
-import { bytes, fullName, mark, MIB, rate, seen, shownAs, view, type Views } from './column.ts'
+import { bytes, fullName, mark, MIB, rate, seen, shownAs, view, type Views, moment } from './column.ts'
 
 /** The CPU and memory load of a VM or a host over a period. */
 export type LoadLine = {
@@ -79,7 +79,7 @@ export const LOADS: Views = {
     { key: 'id', wide: true, value: (v) => v.id },
   ]),
   'load-at': view<LoadAt>('at', [
-    { key: 'time', value: (v) => v.at },
+    moment('time', (v) => v.at),
     ...SHARES.map(([measure, key]) => percent<LoadAt>(key, (v) => v[measure])),
     ...RATES.map(([measure, key]) => rate<LoadAt>(key, (v) => v[measure])),
   ]),

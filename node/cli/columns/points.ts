@@ -96,7 +96,7 @@ export const POINTS: Views = {
     'name',
     'target',
   ]),
-  'saved-file': view<{ path: string; bytes: number }>('path', ['path', bytes('size', (v) => v.bytes)]),
+  'saved-file': view<{ path: string; bytes: number | null }>('path', ['path', bytes('size', (v) => v.bytes)]),
   protection: view<Partial<Answer<'site.protect'>> & { readonly vm?: string; readonly failover?: string }>(
     (v) => v.vm ?? v.site ?? '',
     [

@@ -1,15 +1,17 @@
 /** Columns of fleets, their sites and their revisions. */
 import type { FleetSiteView, FleetStatus, FleetView, RevisionView } from '../../rpc/operations/rollouts.ts'
-import { list, time, view, type Views } from './column.ts'
+import { list, shownAs, time, view, type Views } from './column.ts'
 
 const why = { key: 'why', wide: true, isSparse: true, value: (v: { why: string }) => v.why || null } as const
+
+const revision = shownAs((number: number, _, isBrief) => (isBrief ? `revision ${number}` : String(number)))
 
 const fleet = view<FleetView>('name', [
   'name',
   'project',
   'state',
-  'stable',
-  'candidate',
+  revision('stable', (v) => v.stable),
+  revision('candidate', (v) => v.candidate),
   { key: 'wave', value: (v) => v.wave, text: (v) => (v.wave === null ? '-' : `${v.wave}/${v.waves}`) },
   { key: 'updated', value: (v) => v.updated, text: (v) => `${v.updated}/${v.total}` },
   'failed',

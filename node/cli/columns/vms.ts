@@ -152,7 +152,14 @@ export const VMS: Views = {
       },
       { key: 'tags', wide: true, value: ({ spec }) => list(spec.tags ?? []) },
       { key: 'services', wide: true, value: ({ spec }) => list(spec.services ?? []) },
-      { key: 'log-in', wide: true, value: ({ access }) => access?.ssh ?? null },
+      {
+        key: 'log-in',
+        wide: true,
+        value: ({ access }) => access?.ssh ?? null,
+        // The host's line has a placeholder for the user, whereas `vm ssh` knows the user of a catalog image.
+        text: (v, _, isBrief) =>
+          isBrief && v.access?.ssh ? `godwit vm ssh ${fullName(v.vm)}` : (v.access?.ssh ?? '-'),
+      },
       {
         key: 'qemu-as-root',
         wide: true,
@@ -180,7 +187,11 @@ export const VMS: Views = {
     'id',
   ]),
   'vm-import': {
-    ...view<Answer<'vm.create'>>('name', ['name', 'host', 'id']),
+    ...view<Answer<'vm.create'>>('name', [
+      { key: 'name', value: (v) => v.name, isInLastLine: true },
+      { key: 'host', value: (v) => v.host, isInLastLine: true },
+      'id',
+    ]),
     sections: ({ leftBehind }: { leftBehind: readonly LeftBehind[] }) => ({
       'left behind': leftBehind.map(({ key, why }) => [key, why]),
     }),

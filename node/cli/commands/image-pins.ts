@@ -8,6 +8,7 @@ import type { Session } from '../session.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { IMAGE } from './arguments.ts'
 import { watch } from '../output/watch.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 
 const PEER = {
   flags: '--peer <peer>',
@@ -114,7 +115,9 @@ async function pin(session: Session, undo: boolean): Promise<number> {
     peer: where,
   } = shownWithSites(await session.print('image-pin', 'image.pin', params))
   if (!undo && missing > 0)
-    session.note(`warning: ${where} lacks ${missing} of its ${chunks} chunks; to get them: godwit image pull`)
+    session.note(
+      `warning: ${where} lacks ${missing} of its ${many(chunks, 'chunk')}; to get them: godwit image pull`,
+    )
   return 0
 }
 

@@ -5,12 +5,13 @@ import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, YES } from '../input/confirmation.ts'
 import { unlessOlder, usage } from '../failures.ts'
-import { follow, type FollowTerms, type JobEnd, summary } from '../waits/job.ts'
+import { follow, type FollowTerms, type JobEnd } from '../waits/job.ts'
 import { durationOf, type Session } from '../session.ts'
 import { showOrWatch } from '../output/watch.ts'
 import { skippedIn } from '../../rpc/skipped-parts.ts'
 import { EXIT_PARTIAL, warnOfSkipped } from '../output/skipped-text.ts'
 import { tellChoice } from '../output/choice-text.ts'
+import { summary } from '../output/job-summary.ts'
 
 const JOB = {
   name: 'job',

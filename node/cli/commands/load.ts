@@ -76,12 +76,16 @@ async function history(session: Session): Promise<number> {
   })
   const view = answered.value
   if (isWhole) await session.show('history', answered)
-  else if (name !== '') await session.show('load-at', { ...answered, value: valuesOf(view) })
-  else await session.show('load-line', { ...answered, value: await linesOf(session, view) })
+  else if (name !== '') {
+    const rows = valuesOf(view).filter((row) => !session.output.isBrief || isMeasured(row))
+    await session.show('load-at', { ...answered, value: rows })
+  } else await session.show('load-line', { ...answered, value: await linesOf(session, view) })
   if (view.missing.length > 0)
     session.note(`warning: without the part of ${view.missing.join(', ')}: no answer`)
   return 0
 }
+
+const isMeasured = (row: LoadAt): boolean => Object.values(row).some((value) => typeof value === 'number')
 
 /** Converts the history of one VM or host to a row for each time, newest last. */
 function valuesOf({ endsAt, hosts, stepSeconds, vms }: HistoryView): LoadAt[] {

@@ -93,14 +93,16 @@ async function limit(session: Session): Promise<number> {
   const question = `Limit ${names.map((name) => name ?? 'the sites that join later').join(', ')}?`
   const typed = session.has('all') ? '--all' : (names[0] ?? '--new')
   if (!(await confirmed(session, `site limit ${typed}`, question))) return 1
-  return change(session, names, (name) => session.ask('site.limit', { name, dryRun }))
+  return change(session, names, 'be limited', (name) => session.ask('site.limit', { name, dryRun }))
 }
 
 async function grant(session: Session): Promise<number> {
   const params = { grant: grantOf(session), undo: session.has('undo'), dryRun: session.has('dryRun') }
   const names = await subjects(session, 'limited')
   if (names.length === 0) usage('no site is limited', 'godwit site limit --all')
-  return change(session, names, (name) => session.ask('site.grant', { name, ...params }))
+  return change(session, names, effectOf(params.grant, params.undo), (name) =>
+    session.ask('site.grant', { name, ...params }),
+  )
 }
 
 function grantOf(session: Session): Params<'site.grant'>['grant'] {
@@ -116,6 +118,13 @@ function grantOf(session: Session): Params<'site.grant'>['grant'] {
     : { kind: 'trust' }
 }
 
+/** Says what a grant does to a site, in words that follow `would`. */
+function effectOf(given: Params<'site.grant'>['grant'], isUndone: boolean): string {
+  if (given.kind === 'trust') return 'be trusted'
+  if (given.kind === 'network') return `have ${isUndone ? 'no ' : ''}access to network ${given.network}`
+  return `have ${isUndone ? 'no role' : `the role ${given.role}`} at site ${given.site}`
+}
+
 type Changed = Awaited<ReturnType<Session['ask']>> & { readonly value: RightsChange }
 
 /**
@@ -125,14 +134,20 @@ type Changed = Awaited<ReturnType<Session['ask']>> & { readonly value: RightsCha
 async function change(
   session: Session,
   names: readonly (string | undefined)[],
+  effect: string,
   ask: (name: string | undefined) => Promise<Changed>,
 ): Promise<number> {
   const answers: Changed[] = []
   for (const name of names) answers.push(await ask(name))
-  await session.show('site-rights', {
-    ...(answers.at(-1) as Changed),
-    value: answers.map(({ value }) => value),
-  })
+  // The answer to a dry run has the present rights, which a person would mistake for the result.
+  if (session.has('dryRun') && session.output.isBrief)
+    for (const { value } of answers)
+      session.note(`${value.site ? `site ${value.site}` : 'new sites'} would ${effect}`)
+  else
+    await session.show('site-rights', {
+      ...(answers.at(-1) as Changed),
+      value: answers.map(({ value }) => value),
+    })
   for (const { loses = [], site } of answers.map(({ value }) => value))
     if (loses.length > 0)
       session.note(`${site} ${session.has('dryRun') ? 'would lose' : 'has lost'} ${loses.join('; ')}`)

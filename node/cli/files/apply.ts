@@ -56,8 +56,10 @@ export async function apply(session: Session): Promise<number> {
       : (failures[0] ?? 1)
   if (entries.some(isLeftUndone)) return PARTIAL
   const changed = entries.filter(({ action }) => action !== 'none')
-  const rollsOut = changed.some(({ kind }) => kind === 'fleet') && !session.has('wait')
-  const applied = `the files were applied${rollsOut ? '; to follow the rollout: godwit fleet list' : ''}`
+  const fleets = changed.filter(({ kind }) => kind === 'fleet')
+  const command = fleets.length === 1 ? `fleet status ${fleets[0]?.name}` : 'fleet list'
+  const rollsOut = fleets.length > 0 && !session.has('wait')
+  const applied = `the files were applied${rollsOut ? `; to follow the rollout: ${session.program} ${command}` : ''}`
   if (!isDry) session.conclude(changed.length === 0 ? 'nothing was changed' : applied)
   return 0
 }

@@ -203,7 +203,10 @@ async function plan(world: World, all: Written): Promise<Plan> {
       ...notes,
       ...wavesOf(next),
       ...(await signatureNotes(world, next)),
-      ...(world.isApply && !session.has('wait') ? [`follow it with: godwit fleet status ${name}`] : []),
+      // At a terminal, the last line of `apply` has this command.
+      ...(world.isApply && !session.has('wait') && !session.isForPerson
+        ? [`follow it with: godwit fleet status ${name}`]
+        : []),
     ],
     apply: () => publishRevision(session, published, { ...draft, sites }),
     ...wait(next.number),

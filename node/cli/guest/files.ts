@@ -189,14 +189,12 @@ async function unpack(session: Session, archive: Readable, path: string): Promis
   const words = ['-xf', '-', '--ignore-zeros', '--no-same-owner', '--no-same-permissions', '-C', into]
   const tar = spawn('tar', words, { stdio: ['pipe', 'ignore', 'pipe'] })
   let said = ''
-  let bytes = 0
   tar.stderr.on('data', (part: Buffer) => (said = (said + String(part)).slice(0, 500)))
-  archive.on('data', (part: Buffer) => (bytes += part.length))
   const [sent] = await Promise.allSettled([pipeline(archive, tar.stdin), once(tar, 'close')])
   if (sent.status === 'rejected' && sent.reason instanceof GodwitError) throw sent.reason
   if (sent.status === 'rejected' || tar.exitCode !== 0)
     throw new GodwitError({ code: 'IO', path, why: said.split('\n')[0] || 'tar has failed' })
   await chmod(into, 0o700)
   await rename(into, path)
-  await session.showItem('saved-file', { path, bytes })
+  await session.showItem('saved-file', { path, bytes: null })
 }

@@ -3,6 +3,7 @@ import { wallTimeIn } from '../../base/config/wall-time.ts'
 import { parseTable, type Row } from '../../base/typed-table.ts'
 import { usage } from '../failures.ts'
 import { placesOf } from './price-times.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 
 const NUMBER = /^[-+]?(\d+([.,]\d+)?|[.,]\d+)$/
 /** Matches numbers such as 1,234, whose comma may be a decimal or a thousands separator. */
@@ -23,7 +24,7 @@ export function hourlyPrices(text: string, file: string, zone?: string): number[
     rows = rows.map((row) => row.slice(0, 1).map((cell) => ({ ...cell, text: `0.${row[1]?.text ?? 0}` })))
   if (rows.length !== 24 && rows.length !== 168)
     usage(
-      `${file} has ${rows.length} rows with numbers: write one for each hour of a day (24) or of a week (168)`,
+      `${file} has ${many(rows.length, 'row')} with numbers: write one for each hour of a day (24) or of a week (168)`,
     )
   const width = Math.max(...rows.map(({ length }) => length))
   const columns = Array.from({ length: width }, (_, at) => rows.map((row) => row[at]?.text ?? ''))

@@ -29,3 +29,9 @@ export function localTime(iso: string): string {
   const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000)
   return Number.isNaN(local.getTime()) ? iso : local.toISOString().slice(0, 19).replace('T', ' ')
 }
+
+/** Matches a time in UTC that is a word of a sentence. The value of a suggested flag must stay one word, and is skipped. */
+const UTC_TIME = /(?<=^| )(?<!--[a-z-]+ )\d{4}-\d\d-\d\dT[\d:.]+Z(?=[,;:.)]?(?:\s|$))/g
+
+/** Converts the times in a message to this machine's zone, in which tables show them too. */
+export const withLocalTimes = (text: string): string => text.replaceAll(UTC_TIME, localTime)

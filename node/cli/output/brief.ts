@@ -15,7 +15,9 @@ const INTERNAL: ReadonlySet<string> = new Set([
 export const isBlank = (text: string): boolean => text === '' || text === '-'
 
 /** Whether a field of a single item tells a person something. An id does if commands need it as the item's name. */
-export function isTelling(view: View, { key, usual, value }: Column, item: never, text: string): boolean {
+export function isTelling(view: View, column: Column, item: never, text: string): boolean {
+  const { isInLastLine, key, usual, value } = column
+  if (isInLastLine) return false
   if (INTERNAL.has(key)) return value(item) === view.name(item)
   return !isBlank(text) && value(item) !== usual && !(key === 'seen' && text === 'now')
 }

@@ -2,6 +2,7 @@
 import type { ChoiceView } from '../../rpc/choice-view.ts'
 import { humanSeconds } from './human.ts'
 import type { Session } from '../session.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 
 export function tellChoice(session: Session, choice: ChoiceView | undefined): void {
   for (const [at, { host, parts, score, seconds, site }] of choice?.offers.entries() ?? []) {
@@ -16,7 +17,7 @@ export function tellChoice(session: Session, choice: ChoiceView | undefined): vo
     )
     const link = seconds < 1 ? '' : `; its data fills the link for about ${humanSeconds(1_000 * seconds)}`
     session.note(
-      `${at === 0 ? 'chose' : '  not'} ${site}/${host}: ${Math.round(score)} points (${sum.join(', ')})${link}`,
+      `${at === 0 ? 'chose' : '  not'} ${site}/${host}: ${many(Math.round(score), 'point')} (${sum.join(', ')})${link}`,
     )
   }
   for (const [why, same] of Map.groupBy(choice?.refusals ?? [], (each) => each.why))

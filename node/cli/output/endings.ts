@@ -13,6 +13,7 @@ import type { RecoveryResult } from '../../rpc/operations/lost-site.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
 import type { Ending, Sentence } from '../session.ts'
 import { humanBytes } from './human.ts'
+import { changesText } from './changes-text.ts'
 
 /** The sentence is printed below the answer. */
 const below = <T extends object>(sentence: Sentence<T>): Ending => ({
@@ -44,12 +45,7 @@ const VM_CREATED = instead<Placed>((vm, session) => {
   return `${vm.name} was created and started on ${hostOf(vm)}`
 })
 
-const VM_CHANGED = instead<Answer<'vm.set'>>(({ atNextStart, atOnce, name }) => {
-  const parts = Object.entries({ now: atOnce, 'at its next start': atNextStart })
-    .filter(([, keys]) => keys.length > 0)
-    .map(([when, keys]) => `${keys.map((key) => key.replace(/MiB$/, '')).join(', ')} ${when}`)
-  return parts.length === 0 ? `${name} was not changed` : `${name} was changed: ${parts.join('; ')}`
-})
+const VM_CHANGED = instead<Answer<'vm.set'>>((answer, { values }) => changesText(answer, values))
 
 const PROTECTION = below<Partial<Answer<'site.protect'>> & { vm?: string }>(({ site, vm, ...rule }) => {
   const has = Object.keys(rule).length === 0 ? 'has no protection rule' : 'has the protection rule above'
@@ -67,9 +63,9 @@ const REMOVED = instead<Answer<'peer.remove'>>(({ peer }) => `${peer} was remove
 const RECOVERED = instead<Begun>(
   ({ group, peer }) => `${group} was recovered, with ${peer} as its only voter`,
 )
-/** A listing has no path, and is printed as it is. */
-const FILE_SAVED = instead<{ path?: string; bytes: number }>(
-  ({ bytes, path }) => path && `saved ${humanBytes(bytes)} as ${path}`,
+/** A listing has no path, and is printed as it is. A folder has no size. */
+const FILE_SAVED = instead<{ path?: string; bytes: number | null }>(
+  ({ bytes, path }) => path && `saved ${bytes === null ? 'the folder' : humanBytes(bytes)} as ${path}`,
 )
 const RIGHTS: Ending = { otherwise: 'the sites have the rights above' }
 const POLICY: Ending = { otherwise: 'the policy is in force' }

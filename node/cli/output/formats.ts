@@ -98,7 +98,9 @@ async function list(items: readonly unknown[], all: readonly Column[], output: O
   const isFilled = (column: Column): boolean =>
     items.some((item) => !isBlank(cell(column, item, output).text))
   const columns = output.isBrief ? all.filter(isFilled) : all
-  const titles = columns.map(({ key }) => key.toUpperCase().replaceAll('-', ' '))
+  const titles = columns.map(({ key, title = key }) =>
+    (output.isBrief ? title : key).toUpperCase().replaceAll('-', ' '),
+  )
   const header = output.header ? [titles.map((text) => ({ text, shown: text }))] : []
   const rows = items.map((item) => columns.map((column) => cell(column, item, output)))
   return table([...header, ...rows], columns, output.format === 'wide' ? undefined : output.width)

@@ -3,27 +3,40 @@ import { withSitesInCommands } from '../../base/suggested-commands.ts'
 import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'
 import type { Values, Words } from '../invocation.ts'
 import { flagOf } from '../../base/config/config-keys.ts'
+import { withLocalTimes } from '../input/times.ts'
 
 /**
  * Adds the site that the operator typed to the commands that a message suggests. The peer that writes a hint uses bare
  * names for objects of its own site. At the operator's site, a bare name could mean another object.
  */
-export const withTypedSites = (text: string, words: Words): string =>
+const withTypedSites = (text: string, words: Words): string =>
   withSitesInCommands(text, (kind, name) => {
     const [site, typed] = (words[kind] ?? '').split('/')
     return typed === name ? site : undefined
   })
 
-type Typed = { readonly words: Words; readonly values: Values }
+type Typed = { readonly words: Words; readonly values: Values; readonly isForPerson?: boolean }
+
+/** Adds the typed sites to a message. A person also gets local times, and no internal names of requests. */
+export function messageAsTyped(text: string, { isForPerson, words }: Typed): string {
+  const message = withTypedSites(text, words)
+  if (!isForPerson) return message
+  return withLocalTimes(message.replace(REFUSED_REQUEST, 'the command').replace(LIMITED_REQUEST, '$1'))
+}
+
+/** Matches the name of a request that the operator's role does not allow. */
+const REFUSED_REQUEST = /^[a-z.-]+(?= is refused: you are )/
+/** Matches the refusal of a limited site if it ends with the name of a request, such as `(vm.stop)`. */
+const LIMITED_REQUEST = /^(site \S+ is limited, .*) \([a-z.-]+\)$/
 
 export const failureAsTyped = (
   failure: ErrorEnvelope,
   typed: Typed = { words: {}, values: {} },
 ): ErrorEnvelope => ({
   ...failure,
-  message: withTypedSites(
+  message: messageAsTyped(
     failure.code === 'USAGE' ? withTypedFlag(failure.message, typed) : failure.message,
-    typed.words,
+    typed,
   ),
   next: withTypedSites(failure.next, typed.words),
 })

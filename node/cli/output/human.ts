@@ -1,4 +1,4 @@
-/** Formats sizes and durations for people. */
+/** Formats sizes, durations and keys for people. */
 
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'] as const
 
@@ -47,3 +47,6 @@ export function humanTime(iso: string, nowMs: number): string {
 }
 
 export const humanShare = (share: number): string => `${Math.round(share * 100)}%`
+
+/** Turns a key into words: `restoreJob` becomes `restore job`. */
+export const humanKey = (key: string): string => key.replaceAll(/[A-Z]/g, ' $&').toLowerCase()

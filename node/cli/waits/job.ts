@@ -3,13 +3,8 @@
  * job, and after a restart of a peer the command continues (job-poller.ts).
  */
 import { describeFailure, failureOf } from '../../../protocols/errors.ts'
-import { clean } from '../../base/text.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
-import { JOB_KINDS } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { failureOfJob, INTERRUPTED } from '../failures.ts'
-import { localTime } from '../input/times.ts'
-import { humanBytes, humanSeconds } from '../output/human.ts'
 import { ANSWER_MS, JobPoller, type PollTerms } from './job-poller.ts'
 import { progress } from '../output/progress.ts'
 import type { Session } from '../session.ts'
@@ -117,65 +112,3 @@ export async function follow(
 
 const resume = ({ program }: Session, id: string): string =>
   `Job ${id} continues. To follow it: ${program} job watch ${id}. To cancel it: ${program} job cancel ${id}.`
-
-/** Returns the text that is printed when a job is done. The brief form has no ids, and ends with what has happened. */
-export function summary(job: JobView, isBrief = false): string {
-  const { endedAt, kind, result, startedAt, standstillMs, subject } = job
-  if (job.recorded === true)
-    return clean(
-      `moved ${subject} to ${result['to']}; the logs say so, and its source has not reported figures\n`,
-    )
-  const { leftAlone, warning } = result
-  if (leftAlone !== undefined)
-    return clean(`left ${leftAlone} alone: it exists${warning ? `, but ${warning}` : ''}\n`)
-  const tookMs = endedAt === null ? 0 : Date.parse(endedAt) - Date.parse(startedAt)
-  const to = isBrief && kind === 'move' && result['to'] ? ` to ${result['to']}` : ''
-  const as = isBrief && result['copy'] ? ` as ${result['copy']}` : ''
-  const done = isBrief && kind === 'backup-prune' ? prunedText(job) : JOB_KINDS[kind].done
-  const headline = `${done} ${subject}${to}${as} in ${humanSeconds(Math.max(0, tookMs))}`
-  const lines: string[] = []
-  const figure = (name: string, text: string): void =>
-    void lines.push(`  ${name.padEnd(14)}${text.padStart(10)}`)
-  if (kind === 'move' || kind === 'image-pull') {
-    figure('logical', humanBytes(job.logicalBytes))
-    figure('new data', humanBytes(job.dedupBytes))
-    figure('compressed', humanBytes(job.compressedBytes))
-    figure('on the wire', humanBytes(job.wireBytes))
-  }
-  if (standstillMs !== null) figure('downtime', humanSeconds(standstillMs))
-  // The ids in `host` and `vm` are for programs. They are hidden if `to` gives the names.
-  const ids = result['to'] === undefined ? [] : ['host', 'vm']
-  const isTelling = ([name, text]: [string, string]): boolean =>
-    text !== '' &&
-    !LONG_ID.test(text) &&
-    !(name === 'to' && to !== '') &&
-    !(name === 'name' && text === subject)
-  const shown = (text: string): string => (isBrief && ISO_TIME.test(text) ? localTime(text) : text)
-  for (const [name, text] of Object.entries(result).filter((entry) => !isBrief || isTelling(entry)))
-    if (name.endsWith('Bytes'))
-      lines.push(`  ${name.slice(0, -'Bytes'.length).padEnd(14)}${humanBytes(Number(text))}`)
-    else if (!ids.includes(name))
-      lines.push(`  ${(LABELS[name] ?? (isBrief ? inWords(name) : name)).padEnd(14)}${shown(text)}`)
-  return clean(`${(isBrief ? [...lines, headline] : [headline, ...lines]).join('\n')}\n`)
-}
-
-/** Turns a key of a job's result into words: `restoreJob` becomes `restore job`, and `vmSite` becomes `site`. */
-const inWords = (key: string): string =>
-  key
-    .replaceAll(/[A-Z]/g, ' $&')
-    .toLowerCase()
-    .replace(/^vm /, '')
-    .replace(/^place$/, 'repository')
-
-/** Says how many backups `backup prune` has deleted. Its job lists them as `2: ...`, or as `none`. */
-function prunedText({ result: { deleted, wouldDelete } }: JobView): string {
-  const count = Number.parseInt(deleted ?? wouldDelete ?? '', 10) || 0
-  const backups = count === 0 ? 'no backup' : many(count, 'backup')
-  return deleted === undefined ? `found ${backups} to delete from` : `deleted ${backups} from`
-}
-
-/** Matches the id of an image, a VM or a peer. People use their names. */
-const LONG_ID = /^([0-9a-f]{64}|[0-9a-z]{8}-[0-9A-Z]{26}|12D3Koo\w+)$/
-const ISO_TIME = /^\d{4}-\d\d-\d\dT[\d:.]+Z$/
-
-const LABELS: Readonly<Record<string, string>> = { wouldDelete: 'would delete', whyCold: 'powered off' }

@@ -7,6 +7,7 @@ import { isPeerAway } from './job-poller.ts'
 import type { Session } from '../session.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 
 /** The default timeout of a rollout. Each wave of sites may have to wait for a night. */
 const ROLLOUT_MS = 7 * 24 * 3_600_000
@@ -49,7 +50,7 @@ async function look(session: Session, name: string, number: number): Promise<num
   const fleet = await session.get('fleet.status', { name }, ANSWER_MS)
   if (fleet.stale) return "this peer has no contact with the mesh's leader"
   if (fleet.candidate === number)
-    return `wave ${fleet.wave} of ${fleet.waves}, ${fleet.updated} of ${fleet.total} sites${fleet.why && `; ${fleet.why}`}`
+    return `wave ${fleet.wave} of ${fleet.waves}, ${fleet.updated} of ${many(fleet.total, 'site')}${fleet.why && `; ${fleet.why}`}`
   if (fleet.stable !== number || fleet.candidate !== null) {
     const own = (await session.get('fleet.history', { name }, ANSWER_MS)).find(
       ({ revision }) => revision === number,
@@ -73,7 +74,7 @@ async function look(session: Session, name: string, number: number): Promise<num
       .filter((each) => each.state === 'pruned' || (each.state === 'current' && hasOutsider(each)))
       .flatMap(({ site, why }) => (why ? `${site}: ${why}` : [])),
   )
-  session.note(`${name}, revision ${number}: stable, at ${fleet.updated} of ${fleet.total} sites`)
+  session.note(`${name}, revision ${number}: stable, at ${fleet.updated} of ${many(fleet.total, 'site')}`)
   return behind.some(({ contact, state }) => contact === 'reachable' && FAILED.has(state)) ? 7 : 0
 }
 

@@ -76,7 +76,7 @@ function whyMismatch(binding: Binding | undefined, found: FoundMark, facts: Fact
   // A fact about the machine or file system is empty if it could not be read, and is then not compared.
   for (const [fact, what] of FACTS)
     if (binding[fact] !== '' && facts[fact] !== '' && binding[fact] !== facts[fact])
-      return `it was bound to ${what} ${binding[fact]}, and this is ${facts[fact]}`
+      return `it was bound to ${what} ${withDate(binding[fact])}, and this is ${withDate(facts[fact])}`
   // The data folder's `binding` record and the `mark` file outside the folder may differ if the binding's first update
   // was interrupted, or if the mark could never be written.
   if (isFirstRaise(binding, mark)) return undefined
@@ -124,3 +124,7 @@ export const mergeFacts = (bound: Facts, now: Facts): Facts => ({
   fileSystem: now.fileSystem || bound.fileSystem,
   folder: now.folder || bound.folder,
 })
+
+/** Shows a folder's creation time as a date. The time is stored and compared in nanoseconds. */
+const withDate = (fact: string): string =>
+  fact.replace(/(?<=, made at )\d{19}$/, (ns) => new Date(Number(ns.slice(0, -6))).toISOString())

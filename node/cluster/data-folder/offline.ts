@@ -34,6 +34,7 @@ import {
 import { confirmOps, vmsToConfirm } from './unconfirmed-vms.ts'
 import { ifUndamaged } from '../raft/open-log.ts'
 import { type Replacement, replacement } from './replace.ts'
+import { many } from '../../../protocols/plural.ts'
 
 /**
  * The description of the new generation that the recovery of a Raft group starts. The commands also print it as JSON,
@@ -174,8 +175,8 @@ function prepare(
 
 function countsOf(state: object): string {
   const count = (key: string): number => Object.keys((state as Record<string, object>)[key] ?? {}).length
-  if ('homes' in state) return ` (${count('peers')} peers, ${count('sites')} sites, ${count('homes')} homes)`
-  return ` (${count('hosts')} hosts, ${count('vms')} VMs, ${count('images')} images)`
+  if ('homes' in state) return ` (${many(count('peers'), 'peer')}, ${many(count('sites'), 'site')})`
+  return ` (${many(count('hosts'), 'host')}, ${many(count('vms'), 'VM')}, ${many(count('images'), 'image')})`
 }
 
 function describeBegun({ generationName, index, lost, peer }: Begun, here: readonly string[]): string {

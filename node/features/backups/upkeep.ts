@@ -15,6 +15,7 @@ import { taskOf } from './backup-jobs.ts'
 import { repositoryAt } from './repository.ts'
 import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
 import type { Context, Handlers } from './context.ts'
+import { many } from '../../../protocols/plural.ts'
 
 const KEPT_VERSIONS =
   'the bucket keeps old versions of what is deleted: its room is free only when a lifecycle rule expires noncurrent versions'
@@ -67,7 +68,7 @@ export const BACKUP_UPKEEP = {
       const note = swept?.areVersionsKept === true && { note: KEPT_VERSIONS }
       if (swept !== undefined)
         return { deleted, left, freedBytes: String(Math.max(0, swept.bytes)), ...note, ...doubts }
-      const why = `another job uses it, so no space was freed; ${chosen.length} backups were deleted`
+      const why = `another job uses it, so no space was freed; the prune has deleted ${many(chosen.length, 'backup')}`
       refuse({ code: 'BACKUP_PLACE', place: path, why, next: `godwit backup prune ${path}, later` })
     })
   },

@@ -14,6 +14,7 @@ import { exportImage, progressOf } from './export-image.ts'
 import { findImage } from './catalog.ts'
 import { readManifest } from './store/stored-chunks.ts'
 import type { Context, Handlers } from './context.ts'
+import { many } from '../../../protocols/plural.ts'
 
 export const IMAGE_JOBS = {
   'image.export': (context, { params }) =>
@@ -28,7 +29,11 @@ export const IMAGE_JOBS = {
       )
       yield* context.retention.damage.refresh()
       if (corrupt > 0)
-        refuse({ code: 'DATA_CORRUPT', what: `image ${name}`, why: `${corrupt} chunks are damaged` })
+        refuse({
+          code: 'DATA_CORRUPT',
+          what: `image ${name}`,
+          why: `it has ${many(corrupt, 'damaged chunk')}`,
+        })
       if (missing > 0) refuse({ code: 'CHUNK_MISSING', image: name, chunks: missing })
     }),
 } satisfies Handlers

@@ -2,9 +2,10 @@
 import test from 'ava'
 import { COMMANDS } from '../../../node/cli/commands.ts'
 import { ENDINGS } from '../../../node/cli/output/endings.ts'
-import { summary } from '../../../node/cli/waits/job.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { fakeIo, jobView, type Replies, served, type, vmView } from './support.ts'
+import { summary } from '../../../node/cli/output/job-summary.ts'
+import { localTime, withLocalTimes } from '../../../node/cli/input/times.ts'
 
 /** The commands that change nothing, or that run until the user ends them. So do all `list`, `show` and `sim` commands. */
 const WITHOUT_ENDING =
@@ -135,6 +136,50 @@ test('vm show names the last backup of that VM, and not of a namesake', async (t
   }
   t.regex(await shown(vmView.id), /^last known backup: 2h.* ago, in \/b$/m)
   t.notRegex(await shown('another'), /backup/)
+})
+
+test('vm set says what it has changed, and from when', async (t) => {
+  const changed = { id: vmView.id, name: 'web', state: 'running', atOnce: ['disks'], atNextStart: ['cpus'] }
+  t.regex(
+    await screenOf('vm set web --add-disk 1GiB --cpus 2', { 'vm.set': changed }),
+    /\nweb was changed: disk added \(in effect now\); CPUs \(from its next start\)$/,
+  )
+})
+
+test('messages have local times, except in commands and file names', async (t) => {
+  const iso = '2027-01-04T16:34:27.466Z'
+  t.is(withLocalTimes(`from ${iso} until ${iso}.`), `from ${localTime(iso)} until ${localTime(iso)}.`)
+  for (const text of [`vm restore web --at ${iso}`, `saved /a/${iso}`, `read ${iso}.log`])
+    t.is(withLocalTimes(text), text)
+  t.regex(await screenOf('vm stop hill/web --queue', QUEUED), /until [\d-]+ [\d:]+; /)
+})
+
+test('a limited site is described without its old rights or the name of a request', async (t) => {
+  t.is(
+    await screenOf('site limit hill --dry-run', { 'site.limit': { site: 'hill' } }),
+    'site hill would be limited\ndry run: nothing was changed',
+  )
+  const refusal = failed({ code: 'SITE_LIMITED', what: 'vm.stop', site: 'hill', at: 'harbour' })
+  t.regex(await screenOf('vm stop web', { 'vm.stop': () => refusal }), /concerns site harbour$/m)
+})
+
+test('a refusal by role does not name the request', async (t) => {
+  const refusal = failed({ code: 'NOT_ALLOWED', what: 'vm.stop', rights: 'a viewer', why: 'it is a change' })
+  t.regex(await screenOf('vm stop web', { 'vm.stop': () => refusal }), /: the command is refused: /)
+})
+
+test('a list that a command has emptied is not shown as none', async (t) => {
+  const screen = await screenOf('site witness hill --remove', { 'site.witness': [], 'site.witnesses': [] })
+  t.is(screen, 'site hill has no witness at another site')
+})
+
+test('a job ends with a sentence at a terminal, and keeps its words in a pipe', (t) => {
+  const sleep = { ...jobView, kind: 'sleep', subject: 'heron', result: {} } as const
+  t.regex(summary(sleep, true), /^put heron to sleep in /m)
+  t.regex(summary(sleep), /^put to sleep heron in /)
+  const move = { ...jobView, result: { checked: 'command 1, tcp:22' } }
+  t.regex(summary(move, true), /passed +2 checks\n/)
+  t.regex(summary(move), /checked +command 1, tcp:22\n/)
 })
 
 test('a piped status has the fields of every release', async (t) => {

@@ -7,6 +7,7 @@ import { perform } from './commands.ts'
 import { closeForm, openForm } from './forms.ts'
 import { snapshotTree } from './snapshots.ts'
 import { closeViewer, drawViewerLine, openViewer } from './viewers.ts'
+import { many } from '../../../endpoints/status/page/phrases.ts'
 
 /**
  * The VM or fleet that the web page's side panel shows. A VM is identified by its id, which survives a move. `last` is
@@ -61,7 +62,7 @@ function headOf(shown: Chosen): Markup {
   if (shown.kind === 'fleet') {
     const fleet = data?.fleets?.find(({ id }) => id === shown.id)
     const state =
-      fleet === undefined ? 'not listed' : `${fleet.state}, ${fleet.updated} of ${fleet.total} sites`
+      fleet === undefined ? 'not listed' : `${fleet.state}, ${fleet.updated} of ${many(fleet.total, 'site')}`
     return html`<h2>Fleet ${name(shown.id)}</h2>
       <p class="soft">${state}</p>
       ${buttons(BUTTONS.fleet)}`

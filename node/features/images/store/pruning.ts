@@ -26,6 +26,7 @@ import type { GarbageCollection } from './garbage-collection.ts'
 import { describeOwner, type Owner, type Owners, type RetentionFacts } from './references.ts'
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
 import { measureImages } from './stored-chunks.ts'
+import { many } from '../../../../protocols/plural.ts'
 
 /** The images that only automatic recovery points refer to, each with the name of its VM. */
 type SpareImages = ReadonlyMap<ImageId, string>
@@ -196,7 +197,7 @@ const importItem = ({ id, source, storeBytes, fileBytes }: UnfinishedImport): Pr
 const chunksItem = ({ chunks, bytes }: Collected, fileBytes: number): PruneItem => ({
   kind: 'chunks',
   id: '',
-  name: `${chunks} chunks`,
+  name: many(chunks, 'chunk'),
   bytes: bytes + fileBytes,
   drops: chunks > 0,
   why: 'no image contains them then',

@@ -46,6 +46,7 @@ import type { Pull } from './downloads.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import { readManifest } from './stored-chunks.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
+import { many } from '../../../../protocols/plural.ts'
 
 /** The longest list of affected VMs and recovery points in one event, in characters. */
 const USERS_LENGTH_MAX = 300
@@ -147,7 +148,10 @@ export class StoreMaintenance {
     this.#damagedChunks = damage.chunkCount
     if (found > 0) {
       this.#counts.grow('godwit_store_damaged_chunks_total', found)
-      this.#note('chunks', `the disk has damaged ${found} chunks, of ${damage.images.size} images`)
+      this.#note(
+        'chunks',
+        `the disk has damaged ${many(found, 'chunk')}, of ${many(damage.images.size, 'image')}`,
+      )
     }
     for (const [image, bytes] of damage.images)
       if (!this.#damagedImages.has(image)) this.#damagedImages.set(image, { bytes, retryAtMs: 0 })
@@ -218,7 +222,7 @@ export class StoreMaintenance {
       note(`was fetched again, ${outcome.value.wireBytes} bytes`)
     } else {
       this.#damagedImages.delete(image)
-      note(`was repaired with ${outcome.value.dedupBytes} bytes from ${outcome.value.sources} peers`)
+      note(`was repaired with ${outcome.value.dedupBytes} bytes from ${many(outcome.value.sources, 'peer')}`)
     }
   }
 
@@ -240,7 +244,10 @@ export class StoreMaintenance {
       // Only the daily garbage collection is recorded as an event, because expiring recovery points would fill the
       // journal with these notes.
       if (chunks > 0 && isDaily)
-        this.#note('chunks', `${chunks} chunks that no image contains were deleted: ${bytes} bytes`)
+        this.#note(
+          'chunks',
+          `${many(chunks, 'chunk')} that no image contains ${chunks === 1 ? 'was' : 'were'} deleted: ${bytes} bytes`,
+        )
     } else if (outcome.failure.code === 'CANCELLED') {
       if (isDaily) this.#collectAtMs = this.#ports.clock.nowMs()
       this.#garbage.hasGarbage ||= hasGarbage

@@ -3,6 +3,7 @@ import { listed } from '../../../base/text.ts'
 import type { FleetSiteView, FleetStatus } from '../../../rpc/operations/rollouts.ts'
 import { cannotUpdate, hasOutsider, hasStopped, hasUnproven } from '../../../state/fleet-troubles.ts'
 import { APART_MAX, type Cases, type Known, namesOf, row, sentence, timeOf } from './row.ts'
+import { many } from '../../../../protocols/plural.ts'
 
 const fleetSites =
   (is: (site: FleetSiteView) => boolean) =>
@@ -81,7 +82,8 @@ export const FLEET_ROWS = {
     level: 'watch',
     of: ({ fleets = [] }) => fleets.filter(({ state }) => state === 'paused'),
     title: (fleets) => `The rollout of ${namesOf(fleets)} is paused`,
-    text: ([{ candidate, total, updated }]) => `${updated} of ${total} sites run revision ${candidate}.`,
+    text: ([{ candidate, total, updated }]) =>
+      `${updated} of ${many(total, 'site')} run revision ${candidate}.`,
     next: ([{ name }]) => ['godwit', 'fleet', 'resume', name],
     does: () => 'let it go on',
   }),

@@ -4,6 +4,7 @@
  */
 import { listed } from '../../../base/text.ts'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
+import { many } from '../../../../protocols/plural.ts'
 
 export type TakenVm = VmView & { readonly takeover: NonNullable<VmView['takeover']> }
 
@@ -38,7 +39,7 @@ export function takeoverText(vms: readonly [TakenVm, ...TakenVm[]], peers: reado
   const points = `godwit vm points ${vms[0].site}/${vms[0].name}`
   return [
     ...vms.slice(0, NAMED_MAX).map(lossOf),
-    vms.length > NAMED_MAX && `${vms.length - NAMED_MAX} more VMs were taken over.`,
+    vms.length > NAMED_MAX && `Standbys took over ${many(vms.length - NAMED_MAX, 'more VM')}.`,
     back && `The old disks are kept on ${back}: ${points} lists them.`,
     away && `The old disks stay on ${away}, and become recovery points on return (${points}).`,
     vms.every(isOnSpare)
