@@ -18,8 +18,8 @@ import type { Scenario } from '../scenario.ts'
 import { checks } from './split/checks.ts'
 import { CANCELS, cleanUp, SETTLE_MS } from './split/clean-up.ts'
 import { grantsOf } from './split/interventions.ts'
-import { awaitMove, type Move, MOVE_WAIT_MS } from './split/moves.ts'
-import { plotOf } from './split/plots.ts'
+import { type Move, MOVE_WAIT_MS } from './split/moves.ts'
+import { aimedPlotOf, awaitPlot } from './split/plots.ts'
 import type { Stage } from './split/stage.ts'
 import type { World } from '../world.ts'
 
@@ -42,11 +42,12 @@ const RESERVATION_MS = 10 * 60_000 + 30_000
 export const split: Scenario = {
   name: 'split',
   summary: 'VMs move while one side of a cut is recovered or restored, and returns',
-  virtualMs: AT.cut + MOVE_WAIT_MS + 50_000 + CANCELS.forMs + SETTLE_MS,
+  virtualMs: AT.cut + 3 * MOVE_WAIT_MS + 50_000 + CANCELS.forMs + SETTLE_MS,
   peers: 8,
   moments: [
     'formed',
     'apart in the middle of a move',
+    'apart while a running VM is offered',
     'recovered beside a living side',
     'recovered on both sides',
     'restored from a snapshot',
@@ -80,7 +81,9 @@ export function runSplit(
   ]
   const images = baseImages(world.seed, { chunks: 64, dataChunks: 24 })
   const dice = world.random('operators')
-  const founders = dice.chance(0.7) ? FOUNDERS : 1
+  // An aimed cut needs several voters and no drained host, so the random commands of its seed begin with the cut.
+  const isAimed = aimedPlotOf(world.seed) !== undefined
+  const founders = isAimed || dice.chance(0.7) ? FOUNDERS : 1
   const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders })
   const desk: Desk = { cluster, dice, acknowledged: new Acknowledged(), nics }
   cluster.form(() => moment('formed'))
@@ -91,7 +94,7 @@ export function runSplit(
     }
   })
   const isLong = world.seed % LONG_EVERY === 0
-  const stage: Stage = { ...desk, moment, isLong, unshown: new Map(), isPaused: false }
+  const stage: Stage = { ...desk, moment, isLong, unshown: new Map(), isPaused: isAimed }
   let endMs = Infinity
   const type = (): void => {
     if (world.nowMs >= endMs) return
@@ -116,20 +119,17 @@ function* cutAndHeal(stage: Stage): Routine {
   const backups = new Map(
     cluster.hosts.map((host) => [host, { store: host.backup(), grants: grantsOf(host) }]),
   )
-  const plot = plotOf(stage)
-  const move = yield* awaitMove(cluster, plot.phase)
+  const { apart, cancelled, intervention, move } = yield* awaitPlot(stage)
   if (move !== undefined) moment('apart in the middle of a move')
-  const apart = plot.side(move)
   const rest = cluster.hosts.filter((host) => !apart.includes(host))
   for (const one of apart) cluster.cutOff(one, rest)
-  if (move !== undefined && dice.chance(plot.cancelled)) sendElsewhere(stage, move, rest)
+  if (move !== undefined && dice.chance(cancelled)) sendElsewhere(stage, move, rest)
   yield* sleep(dice.within(CUT_MS))
-  const intervene = plot.intervention()
   // A peer that is being removed needs no manual intervention (a recovery, restore or replacement), and a peer with an
   // intervention is not removed afterwards.
   const isKept = ({ terms }: SimHost): boolean => !acknowledged.removed.has(terms.name)
   const sides = { apart: apart.filter(isKept), rest: rest.filter(isKept), backups, move }
-  if (sides.apart.length > 0 && sides.rest.length > 0) intervene?.(stage, sides)
+  if (sides.apart.length > 0 && sides.rest.length > 0) intervention?.(stage, sides)
   acknowledged.removesNoMore()
   const apartMs = dice.within(APART_MS)
   if (isLong) {

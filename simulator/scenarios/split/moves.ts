@@ -7,7 +7,7 @@ import type { SimHost } from '../../host.ts'
 export const MOVE_WAIT_MS = 6_000
 const POLL_MS = 2
 export const PHASES = ['seeding', 'stopping', 'preparing', 'taking', 'cancelling'] as const
-export type Phase = (typeof PHASES)[number]
+type Phase = (typeof PHASES)[number]
 
 export type Move = {
   readonly m: string
@@ -17,11 +17,13 @@ export type Move = {
 }
 
 /**
- * Waits until some move is in `phase`, and returns that move. Returns `undefined` if there is none within
- * `MOVE_WAIT_MS`.
+ * Waits until a move of `vm`, or of any VM, is in `phase`, and returns that move. Returns `undefined` if there is none
+ * within `MOVE_WAIT_MS`.
  */
-export const awaitMove = (cluster: Cluster, phase: Phase): Routine<Move | undefined> =>
-  poll(MOVE_WAIT_MS, () => movesOf(cluster).find((each) => phaseOf(each) === phase), POLL_MS)
+export function awaitMove(cluster: Cluster, phase: Phase, vm?: string): Routine<Move | undefined> {
+  const isAwaited = (move: Move): boolean => (vm === undefined || move.vm === vm) && phaseOf(move) === phase
+  return poll(MOVE_WAIT_MS, () => movesOf(cluster).find(isAwaited), POLL_MS)
+}
 
 /** Returns the moves in progress, as their sources record them. */
 function movesOf({ hosts }: Cluster): Move[] {

@@ -2,20 +2,23 @@
  * Plans the network cut of the `split` scenario: either at random, or aimed at a situation that random runs rarely
  * reach.
  */
+import { poll, type Routine } from '../../../node/base/routine.ts'
 import { siteGroupOf } from '../../../node/state/genesis.ts'
+import { votersOf } from '../../../protocols/raft/configuration.ts'
 import type { SimHost } from '../../host.ts'
-import { byHand, grantsOf, type Intervention, pickIntervention } from './interventions.ts'
-import { type Move, type Phase, PHASES } from './moves.ts'
+import { specNamed } from '../../operators.ts'
+import { byHand, type Intervention, pickIntervention } from './interventions.ts'
+import { awaitMove, type Move, MOVE_WAIT_MS, PHASES } from './moves.ts'
 import type { Stage } from './stage.ts'
 
 type Plot = {
-  /** The network is cut when a move is in this phase. */
-  readonly phase: Phase
-  /** Returns the hosts to cut off. */
-  side(move: Move | undefined): SimHost[]
+  /** The move that the cut interrupts. */
+  readonly move: Move | undefined
+  /** The hosts to cut off. */
+  readonly apart: readonly SimHost[]
   /** The chance that operators on the source's side of the network cut cancel the move. */
   readonly cancelled: number
-  intervention(): Intervention | undefined
+  readonly intervention: Intervention | undefined
 }
 
 /**
@@ -23,81 +26,106 @@ type Plot = {
  * `first`.
  */
 const AIMED = [
-  { every: 8, first: 5, plot: withdrawnOffer },
-  { every: 16, first: 11, plot: forcedCancel },
+  { every: 8, first: 1, plot: withdrawnOffer },
+  { every: 16, first: 2, plot: forcedCancel },
 ]
+/** The name of the VM that an aimed plot moves. The random commands do not know it, so it keeps running. */
+const AIMED_VM = 'aimed'
 /**
  * The delay before the move is cancelled by force. By then the recovered peer is up, and the network partition has not
  * healed.
  */
 const FORCE_MS = 3_500
 /**
- * The time that a move's destination needs to make the disks. It must still be busy when the Raft group is recovered,
- * up to 9.5 s after the network is cut.
+ * The time that an aimed move's destination needs to make the disks. It ends after the cut, and before a leader that is
+ * cut off has stepped down.
  */
-const PREPARE_MS = 11_000
+const PREPARE_MS = 100
 
-export const plotOf = (stage: Stage): Plot =>
-  (AIMED.find(({ every, first }) => stage.cluster.world.seed % every === first)?.plot ?? byChance)(stage)
+export const aimedPlotOf = (seed: number): ((offered: Offered) => Plot) | undefined =>
+  AIMED.find(({ every, first }) => seed % every === first)?.plot
 
-const byChance = (stage: Stage): Plot => ({
-  phase: stage.dice.pick(PHASES),
-  side: (move) => chooseSide(stage, move),
-  cancelled: 0.7,
-  intervention: () => pickIntervention(stage.dice),
-})
+/** Waits for the moment of the cut, and returns its plan. A seed whose aimed move does not begin gets a random plan. */
+export function* awaitPlot(stage: Stage): Routine<Plot> {
+  const { cluster, dice, moment } = stage
+  const aimed = aimedPlotOf(cluster.world.seed)
+  const offered = aimed && (yield* offerRunningVm(stage))
+  stage.isPaused = false
+  if (aimed !== undefined && offered !== undefined) {
+    moment('apart while a running VM is offered')
+    return aimed(offered)
+  }
+  const move = yield* awaitMove(cluster, dice.pick(PHASES))
+  return { move, apart: chooseSide(stage, move), cancelled: 0.7, intervention: pickIntervention(dice) }
+}
+
+/** A move inside a site whose destination has the source's offer, and the leader of that site, which is a third host. */
+type Offered = { readonly move: Move; readonly leader: SimHost }
+
+function* offerRunningVm({ cluster, dice }: Stage): Routine<Offered | undefined> {
+  const hosts = dice.shuffle(cluster.hostsOf(cluster.hosts[0]?.terms.site ?? ''))
+  const leader = hosts.find(({ node }) => node?.context.agreement.site.role === 'leader')
+  // The destination has no vote if possible, so that the other hosts are a majority without it and the leader.
+  const [destination, source] = hosts
+    .filter((host) => host !== leader)
+    .toSorted((a, b) => Number(isVoter(a)) - Number(isVoter(b)))
+  if (leader === undefined || destination === undefined || source === undefined) return undefined
+
+  source.disks.shelf.prepareMs = 0
+  destination.disks.shelf.prepareMs = PREPARE_MS
+  cluster.ask(source, 'vm.create', { spec: specNamed(AIMED_VM), start: true, host: source.terms.name })
+  const vm = yield* poll(MOVE_WAIT_MS, () => aimedVmOn(source))
+  cluster.ask(source, 'vm.move', { name: AIMED_VM, to: destination.terms.name, mode: 'cold' })
+  const move = vm === undefined ? undefined : yield* awaitMove(cluster, 'preparing', vm)
+  return move && { move, leader }
+}
+
+function isVoter({ node }: SimHost): boolean {
+  const site = node?.context.agreement.site
+  return site !== undefined && votersOf(site.status().configuration).includes(site.member)
+}
+
+/** Returns the id of the aimed VM if its guest runs on this host. */
+const aimedVmOn = ({ hypervisor, node }: SimHost): string | undefined =>
+  hypervisor.runningGuests().find(({ vm }) => node?.context.agreement.site.state.vms[vm]?.name === AIMED_VM)
+    ?.vm
+
+function recoverSite(host: SimHost): void {
+  byHand(host, (up) => host.recover(siteGroupOf({ siteName: host.terms.site }), up))
+}
 
 /**
- * Returns a plan for a network cut in which a move's destination holds an offer of the VM that the source withdraws. A
- * host that was cut off with the destination then recovers their site's group, whose log still has the move as
- * intended.
+ * Cuts off a move's destination with the site's leader, while the source withdraws its offer of the VM. The former leader
+ * then recovers the site's group. Its log still has the move as intended, and the destination's take of the VM as an
+ * entry that was never committed.
  */
-function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
-  const [founder] = cluster.hosts
-  const hosts = dice.shuffle(cluster.hostsOf(founder?.terms.site ?? ''))
-  const source = hosts.find((host) => grantsOf(host).size > 0)
-  const destination = hosts.find((host) => host !== source)
-  if (source !== undefined && destination !== undefined) {
-    destination.disks.shelf.prepareMs = PREPARE_MS
-    for (const name of grantsOf(source))
-      cluster.ask(source, 'vm.move', { name, to: destination.terms.name, mode: 'cold' })
-  }
+function withdrawnOffer({ leader, move }: Offered): Plot {
   return {
-    phase: 'preparing',
-    side(move) {
-      const others = hosts.filter((host) => host !== move?.source && host !== move?.destination)
-      return [...others.slice(0, 1), ...(move === undefined ? [] : [move.destination])]
-    },
+    move,
+    apart: [leader, move.destination],
     cancelled: 1,
-    intervention:
-      () =>
-      (_, { apart: [host] }) => {
-        if (host === undefined) return
-        byHand(host, (up) => host.recover(siteGroupOf({ siteName: host.terms.site }), up))
-        moment('recovered beside a living side')
-      },
+    intervention({ moment }, { apart }) {
+      if (!apart.includes(leader)) return
+      recoverSite(leader)
+      moment('recovered beside a living side')
+    },
   }
 }
 
 /**
- * Returns a plan for a network cut in which a move's source is cut off while its offer of the VM is open, recovers its
- * site's group, and cancels the move by force. No log on the source's side shows whether the destination has become the
- * VM's owner.
+ * Cuts off a move's source while its offer of the VM is open. The source recovers its site's group, and cancels the move
+ * by force. No log on the source's side shows whether the destination has become the VM's owner.
  */
-function forcedCancel(stage: Stage): Plot {
-  const { cluster } = stage
+function forcedCancel({ move }: Offered): Plot {
+  const { m, source } = move
   return {
-    ...withdrawnOffer(stage),
-    side: (move) => (move === undefined ? [] : [move.source]),
+    move,
+    apart: [source],
     cancelled: 0,
-    intervention:
-      () =>
-      (_, { move }) => {
-        if (move === undefined) return
-        const { m, source } = move
-        byHand(source, (up) => source.recover(siteGroupOf({ siteName: source.terms.site }), up))
-        cluster.world.after(FORCE_MS, () => cluster.ask(source, 'job.cancel', { name: m, force: true }))
-      },
+    intervention({ cluster }) {
+      recoverSite(source)
+      cluster.world.after(FORCE_MS, () => cluster.ask(source, 'job.cancel', { name: m, force: true }))
+    },
   }
 }
 

@@ -6,6 +6,6 @@ export type Stage = Desk & {
   readonly isLong: boolean
   /** The error code for each VM that `vm show` did not find at the end. */
   readonly unshown: Map<string, string>
-  /** Whether the operators issue no commands, which is the case during most of a long cut. */
+  /** Whether the operators issue no commands, which is the case before an aimed cut and during most of a long cut. */
   isPaused: boolean
 }
