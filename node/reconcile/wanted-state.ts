@@ -122,7 +122,7 @@ export type Dependencies = {
 }
 
 /** The longest time that a VM's start waits for a VM that it depends on. */
-const DEPENDENCY_MS = 300_000
+export const DEPENDENCY_MS = 300_000
 
 /**
  * Returns the grant (this host's stored permission to run a VM) that follows from the site's record of a VM placed

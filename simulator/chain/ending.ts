@@ -13,6 +13,7 @@ import { optionsOf } from '../../node/cli/command.ts'
 import { COMMANDS } from '../../node/cli/commands.ts'
 import type { ProblemView } from '../../node/rpc/views.ts'
 import type { VolumeView } from '../../node/rpc/operations/volumes.ts'
+import { DEPENDENCY_MS } from '../../node/reconcile/wanted-state.ts'
 import { volumeIn } from '../../node/state/volumes.ts'
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 import { isSameMachine } from '../../node/vm/twins.ts'
@@ -214,6 +215,10 @@ async function plugSpare(chain: Chain, dead: SimHost): Promise<boolean> {
   const isOver = (): boolean =>
     Object.keys(office.node?.context.agreement.mesh.state.spares ?? {}).length === 0
   await until(chain, SPARE_MS, isOver)
+  // A VM that depends on a stopped VM starts only after a fixed wait, and the replacement ends after that.
+  const vms = box.node?.context.vms
+  if (vms?.grants().some(({ vm }) => vms.view(vm)?.cause?.code === 'awaits-vm'))
+    await until(chain, DEPENDENCY_MS, isOver)
   if (!joined.ok || !isOver())
     chain.flag(
       'no way out',
