@@ -489,7 +489,8 @@ export class SimDisks implements Disks {
     for (const [slot, disk] of disks.entries()) {
       const isContinued =
         after !== undefined && after.id === disk.point?.id && after.disks[slot]?.bytes === disk.bytes
-      const isDelta = isContinued && ++this.#shelf.deltaTurns % this.#shelf.imageEvery !== 0
+      const isDelta =
+        isContinued && disk.written.size > 0 && ++this.#shelf.deltaTurns % this.#shelf.imageEvery !== 0
       captured.push(yield* isDelta ? this.#captureDelta(disk) : this.#captureOne(disk))
     }
     return captured

@@ -261,7 +261,10 @@ export type CapturedDisk = DiskImage & {
   readonly newBytes: number
   /** About how much of the disk was written on this host. */
   readonly overlayBytes: number
-  /** Set if `image` is a delta of this size against the previous scheduled recovery point (moment.ts). */
+  /**
+   * Set if `image` is a delta of this size against the previous scheduled recovery point (moment.ts). A disk that was
+   * never written must not be stored as a delta, because a CD-ROM and a container's image are recognised by their ids.
+   */
   readonly delta?: { readonly bytes: number; readonly base: ChainBase | undefined }
 }
 
