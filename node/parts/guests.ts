@@ -4,6 +4,7 @@
  */
 import { imagesOf } from '../../protocols/disk-state.ts'
 import { OWNED_FACTS } from '../../protocols/features.ts'
+import type { Grant } from '../../storage/records.ts'
 import type { Border } from '../api/signers/border.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
@@ -235,18 +236,14 @@ export class Guests {
   references(): Reference[] {
     const { disks } = this.#ports.drivers
     return [
-      ...this.vms.grants().map(({ vm, name, disks: state, origin, renewal, spec }): Reference => {
+      ...this.vms.grants().map((grant): Reference => {
+        const { vm, name, renewal } = grant
         const outgrown = this.outgrown(vm)
-        const sources = [
-          ...contentOf(state, origin),
-          ...sourcesIn(specOf({ spec })),
-          ...(renewal?.disks ?? []),
-        ]
         const pending = [
-          ...(outgrown.length === 0 ? [] : changesFor(disks.stateOf(vm) ?? [], specOf({ spec }))),
+          ...(outgrown.length === 0 ? [] : changesFor(disks.stateOf(vm) ?? [], specOf(grant))),
           ...(renewal === undefined || renewal.id === disks.renewalOf(vm) ? [] : renewal.disks),
         ]
-        const images = imagesOf(sources).filter(
+        const images = imagesNamedBy(grant).filter(
           (image) => !outgrown.includes(image) || pending.some((each) => each.image === image),
         )
         return { kind: 'vm', name, images: [...images, ...disks.neededImages(vm)] }
@@ -279,13 +276,7 @@ export class Guests {
   *imagesOfVms(isWanted: (vm: VmId) => boolean): Generator<ImageId> {
     const { disks } = this.#ports.drivers
     for (const { images, vm } of this.moves.sent()) if (isWanted(vm)) yield* images
-    for (const { disks: state, origin, renewal, spec, vm } of this.vms.grants())
-      if (isWanted(vm))
-        yield* imagesOf([
-          ...contentOf(state, origin),
-          ...sourcesIn(specOf({ spec })),
-          ...(renewal?.disks ?? []),
-        ])
+    for (const grant of this.vms.grants()) if (isWanted(grant.vm)) yield* imagesNamedBy(grant)
     for (const copy of disks.keptCopies()) if (isWanted(copy.vm)) yield* imagesOfCopy(copy)
     for (const vm of this.points.holdings.vms().filter(isWanted))
       for (const { point } of this.points.holdings.of(vm)) yield* imagesIn(point)
@@ -461,3 +452,11 @@ export class Guests {
     return isElsewhere ? home.epoch : deletedUnder(site.state, vm)
   }
 }
+
+/** Returns the images from which a VM's disks were made, or will be made at its next start. */
+const imagesNamedBy = (grant: Grant): ImageId[] =>
+  imagesOf([
+    ...contentOf(grant.disks, grant.origin),
+    ...sourcesIn(specOf(grant)),
+    ...(grant.renewal?.disks ?? []),
+  ])

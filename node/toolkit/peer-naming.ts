@@ -44,6 +44,7 @@ function visit(mesh: MeshState, value: unknown, isText: boolean): unknown {
   if (typeof value !== 'object' || value === null) return value
   let view = value as Readonly<Record<string, unknown>>
   for (const key of VISITED) {
+    if (view[key] === undefined) continue
     const field = visit(mesh, view[key], TEXTS.includes(key))
     if (field !== view[key]) view = { ...view, [key]: field }
   }
