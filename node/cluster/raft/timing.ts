@@ -99,7 +99,7 @@ export class GroupTiming {
   }
 
   sent(message: Message, isConnected: boolean): void {
-    if (isHandover(message)) this.#excuseElection()
+    if (isHandover(message)) this.#noteHandover()
     // A heartbeat that waits for a connection is not timed, because its delay says nothing about the link.
     if (message.kind !== 'MsgHeartbeat' || !isConnected) return
     const sentMs = this.#sentMs.get(message.to) ?? new Map<number, number>()
@@ -110,7 +110,7 @@ export class GroupTiming {
   }
 
   received(message: Message): void {
-    if (isHandover(message)) this.#excuseElection()
+    if (isHandover(message)) this.#noteHandover()
     this.#noteReturn(peerOf(message.from))
     if (message.kind !== 'MsgHeartbeatResp' || this.#measuring === undefined) return
     const { from, beat } = message
@@ -172,6 +172,12 @@ export class GroupTiming {
       const { term } = this.#group.status()
       this.#led = leader === '' || term === this.#excusedTerm ? undefined : { peer: leader, term }
     } else if (leader !== '') this.#noteReturn(peerOf(this.#group.member))
+  }
+
+  /** A leader that hands over has not failed, however briefly it has led, so the wait for a leader begins anew. */
+  #noteHandover(): void {
+    this.#leaderLostMs = this.#clock.nowMs()
+    this.#excuseElection()
   }
 
   #excuseElection(): void {
