@@ -453,6 +453,8 @@ export class SimTransport implements Transport {
   }
 
   #up(peer: PeerId, connection: Connection): void {
+    // A paused peer has not yet handled the end of the previous connection, whose requests will never be answered.
+    const lost = this.#connections.has(peer) ? Array.from(this.#asked.get(peer) ?? []) : []
     this.#connections.set(peer, connection)
     this.#standing.reached(peer)
     if (!this.#isPinging) this.#pingSoon()
@@ -461,6 +463,7 @@ export class SimTransport implements Transport {
     // The other peer may have connected while this peer's own dial is still in progress. The new connection then
     // completes that dial.
     this.#end.life.run(() => {
+      for (const abort of lost) abort()
       this.#dialled(peer, connection)
       for (const watcher of this.#watchers) watcher(peer, true, false)
     })

@@ -214,6 +214,22 @@ test('a killed process is noticed at once, a host without power after a while; b
   }
 })
 
+test('the request of a paused process fails if the other peer has restarted meanwhile', (t) => {
+  const { world, network, peers } = net([2], LOSSLESS)
+  const [a, b] = peers as [SimPeer, SimPeer]
+  const outcomes: Outcome<Uint8Array>[] = []
+  b.transport.serve('x', { request: () => {} })
+  a.transport.request(b.id, 'x', Buffer.of(1), 1_800_000, (outcome) => outcomes.push(outcome))
+  world.run(3_000)
+  a.life.pause()
+  network.crash(b.id, 'power')
+  network.join(b.id, b.site).transport.allow(everyone(peers))
+  world.run(20_000)
+  a.life.resume()
+  world.run(21_000)
+  t.like(outcomes[0], { failure: { code: 'PEER_UNREACHABLE' } })
+})
+
 test('a paused process handles later, in order, what arrived meanwhile', (t) => {
   const made = net([1, 1], LOSSLESS)
   const [, b] = made.peers as [SimPeer, SimPeer]
