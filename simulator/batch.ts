@@ -65,6 +65,8 @@ export async function runBatch<Job extends Range, Seed extends Report, Total>(
       try {
         while (next < end) take(await thread.run(kind, job, next++))
       } finally {
+        // If this lane has failed, the other lanes must not run the remaining seeds for nobody.
+        next = end
         await thread.end()
       }
     }
