@@ -1,5 +1,4 @@
 /** Tells chunks of zeros from chunks with content by their hashes: 32 zero bytes stand for a chunk of zeros. */
-import { isZeros } from '../zeros.ts'
 import { HASH_BYTES } from './merkle.ts'
 
 /** The run counts of a manifest. A *run* consists of chunks of zeros and the chunks with content that follow them. */
@@ -11,9 +10,9 @@ export type Runs = {
 
 /** Returns whether the hash at offset `at` stands for a chunk of zeros. */
 export function isZeroHash(hashes: Buffer, at: number): boolean {
-  // Checking the first four bytes rules out all but one non-zero hash in 2^32.
-  if (hashes.readUInt32LE(at) !== 0) return false
-  return isZeros(hashes, at, at + HASH_BYTES)
+  // For so few bytes this loop is several times faster than a call of `Buffer.compare`.
+  for (let word = at; word < at + HASH_BYTES; word += 4) if (hashes.readUInt32LE(word) !== 0) return false
+  return true
 }
 
 /** Counts an image's runs (zero chunks followed by chunks with content), from chunk hashes that arrive in order. */
