@@ -102,7 +102,13 @@ export class Results {
       const isHeld = this.#shops
         .up()
         .some(({ node }) => node?.context.points.holdings.of(vm.id).some(({ point }) => point.id === id))
-      if (!isHeld && !isWithdrawn && !this.#orders.mayDestroy(vm.id, what))
+      // A new --keep also applies to the points that exist. points.ts checks that none goes before that shorter time.
+      const isShortened =
+        what === 'history' &&
+        this.#orders
+          .about(vm.id)
+          .some(({ command, flag }) => command === 'vm protect' && flag('keep') !== undefined)
+      if (!isHeld && !isWithdrawn && !isShortened && !this.#orders.mayDestroy(vm.id, what))
         this.#flag('last copy', vm.address, `its ${what} is gone`)
     }
   }
