@@ -126,9 +126,10 @@ export class Orders {
     // The recovery of a site that is cut off also brings back what was deleted there meanwhile.
     const deleted = command === 'site recover' ? former.filter(({ id }) => !this.#shops.vms().has(id)) : []
     // Even a site with limited trust may prune any repository that it can write to, and may start a replica that it
-    // holds.
-    const mayTouch = ({ site }: Vm): boolean =>
-      ['backup prune', 'vm failover'].includes(command) || this.#shops.mayCommand(at, site)
+    // holds. A VM that is named by a former address may have moved to the limited site itself.
+    const mayTouch = ({ id, site }: Vm): boolean =>
+      ['backup prune', 'vm failover'].includes(command) ||
+      [site, this.#shops.vms().get(id)?.site ?? site].some((each) => this.#shops.mayCommand(at, each))
     for (const vm of typeof about === 'function'
       ? [...present, ...deleted].filter(about)
       : about.flatMap(named))
