@@ -14,6 +14,7 @@ import { answerReads } from '../../../storage/files/bases/base-connection.ts'
 import type { Stores } from '../../../storage/files/import/ingest.ts'
 import { type ImageContent, openContent } from '../../../storage/files/export/image-content.ts'
 import type { FileEntry, FilesOrder, ReadFiles } from '../point-files.ts'
+import { mountHolding, mountsOf } from './guest-mounts.ts'
 import { Guestfish, quoted } from './guestfish.ts'
 import { answer } from '../common/waits.ts'
 
@@ -115,31 +116,68 @@ const serve = (content: ImageContent, path: string, stopping: AbortController): 
  * Mounts the file system that the user has named. By default it mounts the file systems of the detected operating
  * system at their usual places, or else the only file system.
  */
-async function mount(fish: Guestfish, { filesystem, name }: FilesOrder): Promise<void> {
+async function mount(fish: Guestfish, order: FilesOrder): Promise<void> {
+  const { filesystem, name } = order
   const [root, ...others] = filesystem === undefined ? await fish.lines('inspect-os') : []
-  if (root !== undefined && others.length === 0) {
-    const places = (await fish.pairs(`inspect-get-mountpoints ${quoted(root)}`)).filter(([at]) => at !== '/')
-    await fish.run(`mount-ro ${quoted(root)} /`)
-    // Failed mounts are ignored, because the guest's fstab may name disks that the VM did not have at that time.
-    for (const [at, device] of places.toSorted(([a], [b]) => a.length - b.length))
-      await fish.run(`-mount-ro ${quoted(device)} ${quoted(at)}`)
-    return
-  }
-  const found = (await fish.pairs('list-filesystems')).filter(
-    ([, type]) => !['swap', 'unknown'].includes(type),
-  )
+  if (root !== undefined && others.length === 0) return mountSystem(fish, root, order)
+  const found = await listFilesystems(fish)
   const [device] =
     (filesystem === undefined && found.length === 1
       ? found[0]
       : found.find(([each]) => each === filesystem)) ?? []
   if (device !== undefined) return fish.run(`mount-ro ${quoted(device)} /`)
-  const all = found.slice(0, 16).map(([each, type]) => `${each} (${type})`)
   throw refused(
-    all.length === 0
+    found.length === 0
       ? `the disks of ${name} have no file system that libguestfs can read`
-      : `name a file system of ${name} with --filesystem: ${all.join(', ')}`,
+      : `name a file system of ${name} with --filesystem: ${choices(found)}`,
   )
 }
+
+/**
+ * Mounts the file systems of an operating system. A failed mount matters only for a path below its mount point, because
+ * the guest's fstab may name disks that the VM did not have at that time.
+ */
+async function mountSystem(fish: Guestfish, root: string, { name, path }: FilesOrder): Promise<void> {
+  const inspected = await fish.pairs(`inspect-get-mountpoints ${quoted(root)}`)
+  await fish.run(`mount-ro ${quoted(root)} /`)
+  const hasFstab = await fish.holds('-is-file /etc/fstab followsymlinks:true')
+  const fstab = hasFstab ? String(await fish.bytes('-cat /etc/fstab')) : ''
+  const mounts = mountsOf(fstab, inspected, await fish.lines('list-devices'))
+  const mounted = new Set<string>()
+  for (const { at, device } of mounts)
+    if (device !== undefined && (await tryMount(fish, device, at))) mounted.add(at)
+  const at = mountHolding(mounts, path)?.at
+  // A guest that ran without the disk has written its files below the mount point, and those files can be read.
+  if (at === undefined || mounted.has(at) || (await hasContent(fish, path))) return
+  await fish.run('umount-all')
+  throw refused(
+    `the fstab of ${name} has a file system at ${at} that could not be mounted, so ${path} cannot be read. If it is on ` +
+      `a disk, leave ${at} out of the path and name it with --filesystem: ${choices(await listFilesystems(fish))}`,
+  )
+}
+
+/** Returns whether the mount has succeeded. guestfish prints no status for a command that may fail. */
+async function tryMount(fish: Guestfish, device: string, at: string): Promise<boolean> {
+  const before = await fish.lines('mounts')
+  await fish.run(`-mount-ro ${quoted(device)} ${quoted(at)}`)
+  return (await fish.lines('mounts')).length > before.length
+}
+
+/** Returns whether the path exists and is not an empty folder. */
+async function hasContent(fish: Guestfish, path: string): Promise<boolean> {
+  if (!(await fish.holds(`is-dir ${quoted(path)} followsymlinks:true`)))
+    return fish.holds(`exists ${quoted(path)}`)
+  return (await fish.bytes(`ls0 ${quoted(path)} -`)).length > 0
+}
+
+const listFilesystems = async (fish: Guestfish): Promise<[string, string][]> =>
+  (await fish.pairs('list-filesystems')).filter(([, type]) => !['swap', 'unknown'].includes(type))
+
+const choices = (found: [string, string][]): string =>
+  found
+    .slice(0, 16)
+    .map(([device, type]) => `${device} (${type})`)
+    .join(', ')
 
 async function get(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {
   const path = quoted(order.path)
