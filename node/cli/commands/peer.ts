@@ -9,6 +9,7 @@ import { followMoves } from '../move-batch.ts'
 import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
 import { parseDuration } from '../../base/duration.ts'
 import type { RemovalView } from '../../rpc/views.ts'
+import { forwardsOf } from '../../vm/forwards.ts'
 import type { Session } from '../session.ts'
 import { Wait } from '../waits/wait.ts'
 import { REPLACE } from './peer-offline.ts'
@@ -211,13 +212,23 @@ const vmsOn = async (session: Session, peer: string): Promise<VmView[]> =>
 async function forecastMoves(session: Session, peer: string, to: string | undefined): Promise<number> {
   const here = await vmsOn(session, peer)
   let count = here.length
-  const ask = async (name: string): Promise<unknown> => {
-    const along =
-      (await session.get('vm.show', { name })).spec.placement?.together && here.map(({ id }) => id)
-    return session.ask('vm.forecast', { name, to: to ?? 'auto', along }, FORECAST_MS)
+  const ask = async (vm: string, name: string): Promise<void> => {
+    const { spec } = await session.get('vm.show', { name: vm })
+    const along = spec.placement?.together && here.map(({ id }) => id)
+    const { host, warnings, whyCold } = await session.get(
+      'vm.forecast',
+      { name: vm, to: to ?? 'auto', along },
+      FORECAST_MS,
+    )
+    session.warn(warnings)
+    if (whyCold) session.warn([`${name} would be powered off for its move to ${host}: ${whyCold}`])
+    for (const { port, protocol } of forwardsOf(spec.nics))
+      session.warn([
+        `the forwarded port ${port}/${protocol} of ${name} would change its address to that of ${host}`,
+      ])
   }
   for (const { id, name } of here)
-    await unlessOlder(ask(id)).catch((error: unknown) => {
+    await unlessOlder(ask(id, name)).catch((error: unknown) => {
       session.note(`${name} would stay: ${envelopeOf(error, '').message}`)
       count--
     })

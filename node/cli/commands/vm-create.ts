@@ -41,6 +41,9 @@ import { ANSWER_MS } from '../waits/wait.ts'
 import { typedKeys, withKeys } from './ssh-key-flag.ts'
 import { withIsoImages } from '../iso-files.ts'
 
+/** How long the command waits for the host to report the addresses of forwarded ports. */
+const ADDRESSES_MS = 4_000
+
 export const vmCreate: Command = {
   name: 'vm create',
   summary: 'Create a VM from flags, or from a spec in a file',
@@ -140,7 +143,10 @@ export const vmCreate: Command = {
   ],
   examples: [
     ['vm create web --image debian:13', 'from the catalog, with a network and a login for `vm ssh web`'],
-    ['vm create web --image debian:13 --nic bridge=br0', 'on the LAN; `vm show web` has its address'],
+    [
+      'vm create web --image debian:13 --nic bridge=br0',
+      'on the LAN, if /etc/qemu/bridge.conf has `allow br0`',
+    ],
     ['vm create web --image debian:13 --memory 2GiB --cpus 2', 'from flags'],
     ['vm create web --image debian:13 --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
     ['vm create web --image debian:13 --host crane', 'on this host'],
@@ -213,11 +219,31 @@ export async function create(
   for (const line of downloadsOf(answered.value)) session.note(line)
   if (answered.value.wakes) session.note(`${inSite(host)} would be woken`)
   if (dryRun) session.note(`${name} would be placed on ${inSite(host)}`)
-  else if (startIt && !session.has('detach')) await untilRunning(session, id, name, begun + session.wakingMs)
+  else if (startIt && !session.has('detach')) {
+    await untilRunning(session, id, name, begun + session.wakingMs)
+    await tellForwards(session, id, spec)
+  }
   const { failover, protect } = spec as Partial<NewSpec>
   if (!dryRun && (failover === 'automatic' || isSynchronous(protect ?? {}))) await untilCopied(session, id)
   await session.show('vm-placement', answered)
   return 0
+}
+
+/** Tells a person at which address each forwarded port is, because the VM may have been placed on another host. */
+async function tellForwards(
+  session: Session,
+  id: string,
+  { name, nics = [] }: Partial<NewSpec>,
+): Promise<void> {
+  if (!session.io.stdoutTty || !session.isText || !nics.some((nic) => nic.forwards?.length)) return
+  // The VM runs, so a host that does not answer in time must not fail the command.
+  const found = await session.get('vm.addresses', { name: id }, ADDRESSES_MS).catch(() => undefined)
+  if (found === undefined)
+    return session.note(`godwit vm show ${name} has the addresses of its forwarded ports`)
+  for (const { address, guestPort, port, protocol } of found.forwards) {
+    const host = address.includes(':') ? `[${address}]` : address
+    session.note(`port ${guestPort}/${protocol} of ${name} is at ${host}:${port}`)
+  }
 }
 
 async function specOf(session: Session): Promise<object> {
