@@ -1,7 +1,10 @@
 /** `--cdrom ./debian.iso`: imports a file or a URL as the image `debian.iso`, and puts that image into the drive. */
 import { existsSync, statSync } from 'node:fs'
+import { open } from 'node:fs/promises'
 import { basename, resolve } from 'node:path'
+import { GodwitError } from '../../protocols/errors.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
+import { ISO_HEAD_BYTES, isoFault } from '../../storage/images/iso-size.ts'
 import { runImport } from './commands/job.ts'
 import { unless, usage } from './failures.ts'
 import { readByPeer } from './named-files.ts'
@@ -37,7 +40,7 @@ export async function withIsoImages(session: Session, spec: Spec): Promise<objec
   let { disks } = spec
   for (const iso of typedIsos(session)) {
     if (await namesImage(session, iso)) continue
-    if (session.has('dryRun')) session.note(`${iso.typed} would be imported as the image ${iso.name}`)
+    if (session.has('dryRun')) await rehearseImport(session, iso)
     const image = session.has('dryRun') ? iso.name : await importIso(session, iso)
     if (typeof image === 'number') return image
     disks = disks?.map((disk) =>
@@ -55,6 +58,17 @@ async function namesImage(session: Session, { typed }: Iso): Promise<boolean> {
   if (found !== undefined)
     session.note(`${typed} is the image with that name; for the file, write ./${typed}`)
   return found !== undefined
+}
+
+/** Refuses an incomplete ISO file, as its import would. A URL or a pipe is not read, and a device reports no size. */
+async function rehearseImport(session: Session, { bytes, name, typed }: Iso): Promise<void> {
+  const path = resolve(session.io.cwd, typed)
+  // The peer may be allowed to read a file that this user cannot open.
+  await using file = IS_URL.test(typed) || bytes === 0 ? undefined : await open(path).catch(() => undefined)
+  const head = await file?.read(Buffer.alloc(Math.min(bytes, ISO_HEAD_BYTES)))
+  const why = head && isoFault(head.buffer, bytes)
+  if (why !== undefined) throw new GodwitError({ code: 'IMAGE_INVALID', path, why })
+  session.note(`${typed} would be imported as the image ${name}`)
 }
 
 async function importIso(session: Session, { name, typed }: Iso): Promise<string | number> {
