@@ -877,8 +877,10 @@ export const GUEST_FORWARDS_MAX = 48
 assert(GUEST_FORWARDS_MAX < INBOUND_STREAMS_MAX)
 /** The timeout for a guest to accept a connection from its host. QEMU repeats a lost SYN after 6 s. */
 export const GUEST_DIAL_MS = 8_000
-/** The time after its start in which a guest may still be booting. Without KVM, a first boot takes minutes. */
+/** The time after its start in which a guest may still be booting. */
 export const GUEST_BOOT_MS = 300_000
+/** The time in which a guest may still be booting without KVM. On a busy host, a first boot takes over seven minutes. */
+export const EMULATED_BOOT_MS = 900_000
 /** The amount of console output that a host keeps in memory while somebody watches. */
 export const CONSOLE_KEPT_BYTES = 256 * 1024
 /** The largest standard input of a command in a guest. The guest agent takes the input as a whole. */

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer, isIP, type Socket } from 'node:net'
 import type { Readable, Writable } from 'node:stream'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import { GUEST_BOOT_MS, GUEST_FORWARDS_MAX } from '../../../protocols/limits.ts'
+import { EMULATED_BOOT_MS, GUEST_FORWARDS_MAX } from '../../../protocols/limits.ts'
 import { type Splice, splice } from '../../drivers/guest-access/splice.ts'
 import { envelopeOf, INTERRUPTED, printError, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -72,7 +72,8 @@ async function serve(session: Session, target: Target, client: Socket): Promise<
 /** Forwards one connection until it ends. Each connection looks up the VM's host again. */
 async function carry(session: Session, target: Target, ends: Ends, first?: Ticket): Promise<void> {
   const untilMs = session.io.nowMs() + session.timeoutMs
-  const bootUntilMs = session.io.nowMs() + session.timeoutOr(GUEST_BOOT_MS)
+  // A host with KVM ends the wait sooner, because its tickets stop saying that the guest may be booting.
+  const bootUntilMs = session.io.nowMs() + session.timeoutOr(EMULATED_BOOT_MS)
   const isSshProxy = session.has('stdio') && target.port === 22
   const state = { isConnected: false, isWaiting: false }
   for (let ticket = first; !ends.output.destroyed; ticket = undefined) {
@@ -83,11 +84,16 @@ async function carry(session: Session, target: Target, ends: Ends, first?: Ticke
       const failure = failureOf(error)
       const isClosed = !state.isConnected && failure.code === 'GUEST_UNREACHABLE' && failure.why !== 'no-card'
       if (isSshProxy && isClosed && ticket?.mayBeBooting && session.io.nowMs() < bootUntilMs) {
-        if (!state.isWaiting) session.note(`${ticket.vm} was just started: waiting for its SSH server`)
+        if (!state.isWaiting)
+          session.note(
+            `${ticket.vm} was just started: waiting for its SSH server; godwit vm logs ${ticket.vm} shows how far it is`,
+          )
         state.isWaiting = true
         await session.io.sleep(BOOTING_MS)
         continue
       }
+      if (isSshProxy && isClosed && !failure.mayBeBooting && !['off', 'ended'].includes(failure.why))
+        session.note(`${failure.vm} may still be booting: godwit vm logs ${failure.vm}`)
       const hasLeft =
         failure.code === 'NOT_FOUND' || (failure.code === 'GUEST_UNREACHABLE' && failure.why === 'ended')
       if (state.isConnected || !(hasLeft || PASSING.has(failure.code)) || session.io.nowMs() >= untilMs)

@@ -21,7 +21,7 @@ import { shellOf } from '../../vm/check-text.ts'
 import { membersOf } from '../../vm/container-members.ts'
 import { sharesKernel } from '../../vm/runtimes.ts'
 import type { VmSpec } from '../../vm/spec.ts'
-import { GUEST_BOOT_MS } from '../../../protocols/limits.ts'
+import { EMULATED_BOOT_MS, GUEST_BOOT_MS } from '../../../protocols/limits.ts'
 import { defaultUserIn } from '../../vm/cloud-defaults.ts'
 import { storedUserData } from './user-data.ts'
 
@@ -139,8 +139,9 @@ export function ticketFor(
     return `${sites[peers[id]?.site ?? '']?.name ?? siteName}/${nameOfPeer(context, id)}`
   }
   const startedAt = context.vms.startedAt(vm.id)
+  const bootMs = ports.drivers.guests.accelerator === 'tcg' ? EMULATED_BOOT_MS : GUEST_BOOT_MS
   const mayBeBooting =
-    startedAt !== undefined && Math.abs(ports.clock.wallMs() - Date.parse(startedAt)) < GUEST_BOOT_MS
+    startedAt !== undefined && Math.abs(ports.clock.wallMs() - Date.parse(startedAt)) < bootMs
   return {
     ...(mayBeBooting && { mayBeBooting }),
     peer,

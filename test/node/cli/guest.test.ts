@@ -291,3 +291,28 @@ test('a pipe is read once the host has said who types, and fails if that is anot
     await peer.end()
   }
 })
+
+test('the proxy of ssh waits for a slow boot, and then names the boot log', async (t) => {
+  const failure: Failure = {
+    code: 'GUEST_UNREACHABLE',
+    vm: 'web',
+    what: 'port 22',
+    why: 'connection refused',
+  }
+  const closed = guest((stream) => {
+    stream.control({ kind: 'bye', failure: encodeFailure(failure) })
+    stream.close()
+    return { data() {} }
+  })
+  let nowMs = 0
+  const io = fakeIo({ nowMs: () => nowMs })
+  io.onSleep = () => void (nowMs += 60_000)
+  const peer = await served({
+    ...closed,
+    'vm.forward': () => ok({ ...TICKET, id: vmView.id, mayBeBooting: nowMs < 600_000 }),
+  })
+  t.teardown(() => peer.end())
+  t.is(await runCli(['--socket', peer.socket, 'vm', 'forward', 'web', '22', '--stdio'], io), 4)
+  t.is(nowMs, 600_000)
+  t.regex(io.stderr, /web may still be booting: godwit vm logs web/)
+})
