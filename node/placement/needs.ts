@@ -91,7 +91,7 @@ const NEEDS: readonly Need[] = [
   ({ nics }, { deniedBridges = [] }) =>
     firstDefined(nics, ({ bridge = '' }) =>
       deniedBridges.includes(bridge)
-        ? `does not allow guests on bridge ${bridge}: add the line \`allow ${bridge}\` to /etc/qemu/bridge.conf there`
+        ? `does not allow guests on bridge ${bridge}: as root there, type \`mkdir -p /etc/qemu && echo 'allow ${bridge}' >> /etc/qemu/bridge.conf\``
         : undefined,
     ),
   ({ nics }, { networks }, mesh) =>

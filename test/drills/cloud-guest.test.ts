@@ -58,7 +58,7 @@ test('`vm ssh` works right after `vm create`, and `vm show` has the address', as
 
   t.regex((await run('vm create web --image base --nic br0')).err, /--nic bridge=br0/)
   const create = 'vm create web --image base --nic bridge=br0'
-  t.regex((await run(create)).err, /add the line `allow br0` to \/etc\/qemu\/bridge.conf/)
+  t.regex((await run(create)).err, /echo 'allow br0' >> \/etc\/qemu\/bridge.conf/)
   writeFileSync(file('etc/qemu/bridge.conf'), 'allow br0\n')
   must(await run(create))
   t.regex((await run('vm exec web true')).err, /may still be booting/)

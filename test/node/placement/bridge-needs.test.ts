@@ -19,7 +19,10 @@ const why = (nic: object) =>
 
 test('only a bridge that the host allows is accepted', (t) => {
   t.is(why({ kind: 'bridge', bridge: 'br0' }), undefined)
-  t.regex(JSON.stringify(why({ kind: 'bridge', bridge: 'br1' })), /add the line `allow br1`/)
+  t.regex(
+    JSON.stringify(why({ kind: 'bridge', bridge: 'br1' })),
+    /mkdir -p \/etc\/qemu && echo 'allow br1' >> /,
+  )
 })
 
 test('the name of a bridge is not mistaken for a network that lacks programs', (t) => {
