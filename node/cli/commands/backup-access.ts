@@ -21,10 +21,15 @@ export const ACCESS: readonly OptionRow[] = [
  * Returns the absolute path or the URL of a backup repository. Any URL is passed on, and the peer refuses all schemes
  * but s3://.
  */
-export function placeOf({ io }: Session, typed: string): string {
+export function placeOf(session: Session, typed: string): string {
   // An empty argument is refused, because an unset shell variable would otherwise select the current folder.
   if (typed.trim() === '') usage('the place of the backups is empty: name a folder, or s3://bucket/path')
-  return /^\w+:\/\//.test(typed) ? typed.replace(/^s3/i, 's3').replace(/\/+$/, '') : resolve(io.cwd, typed)
+  const folder = resolve(session.io.cwd, typed)
+  if (/^[\w.@-]{2,}:(?!\/\/)/.test(typed))
+    session.warn([
+      `${typed} means the local folder ${folder}. For another machine, mount its share and name that folder, or use s3://bucket/path`,
+    ])
+  return /^\w+:\/\//.test(typed) ? typed.replace(/^s3/i, 's3').replace(/\/+$/, '') : folder
 }
 
 /** Sends the peer the key and the credentials for a repository, and opens it. A new key is printed even with --quiet. */

@@ -257,6 +257,7 @@ async function setRule(
   const { backups = [] } = await changeRule(session, name, addBackup ? { addBackup } : { removeBackup: to })
   const rules = backups.map((rule) => ({ vm: vm.name, ...rule }))
   await session.showItem('backup-rule', rules)
+  if (terms) session.note(`if ${vm.name} has no scheduled backup there yet, the first backup starts now`)
   if (terms) session.note(`godwit status says so if one fails; to see them: godwit backup list ${to}`)
   return 0
 }
