@@ -26,6 +26,8 @@ const LEADERLESS_MS = 15_000
  * reboots.
  */
 const UPDATE_MS = 30 * 60_000
+/** A site's last report needs an explanation if it came this long before the site fell silent. */
+const EARLIER_MS = 60_000
 
 export const SITE_ROWS = {
   'own-line': row<SiteView>({
@@ -47,7 +49,7 @@ export const SITE_ROWS = {
         : `${sites.length} sites are cut off: ${namesOf(sites)}`,
     text(sites, known) {
       const fleet = updateOf(known, sites)
-      if (fleet === undefined) return cutOffText(sites) + waysBack(known, sites)
+      if (fleet === undefined) return cutOffText(known, sites) + waysBack(known, sites)
       // No failover is advised, because the guests still run at that site and would then run twice.
       return `That began during an update of fleet ${fleet}, which may be the cause. Wait for its deadline: an update that fails is taken back.`
     },
@@ -155,19 +157,35 @@ const without = (missing: readonly string[], whose: string): string =>
     ? `${whose} has no leader.`
     : `${listed(missing)} cannot be reached, and without ${missing.length === 1 ? 'it' : 'them'} ${whose} has no majority.`
 
-function cutOffText(sites: Cases<SiteView>): string {
-  const [{ peers }] = sites
+function cutOffText(known: Known, sites: Cases<SiteView>): string {
   const running = sites.reduce((sum, site) => sum + site.vmsRunning, 0)
-  const hosts =
-    sites.length > 1
-      ? 'None of their hosts answers.'
-      : peers === 1
-        ? 'Its host does not answer: it is off, or its line is down.'
-        : `${peers === 2 ? 'Neither' : 'None'} of its ${peers} hosts answers: most likely its line.`
+  const hosts = silenceText(known, sites)
   if (running === 0) return hosts
   const whose = sites.length > 1 ? 'Their' : 'Its'
   const whom = running === 1 ? `${whose} VM` : `${whose} ${running} VMs`
-  return `${hosts} ${whom} ran when last seen, and may still be running.`
+  return `${hosts} ${whom} ran when last seen, and may still be running.${earlierReport(known, sites)}`
+}
+
+/** Says which hosts do not answer. The other site's line is blamed only if a third site answers. */
+function silenceText(known: Known, sites: Cases<SiteView>): string {
+  const [{ peers }] = sites
+  if (sites.length > 1) return 'None of their hosts answers.'
+  const hosts =
+    peers === 1
+      ? 'Its host does not answer'
+      : `${peers === 2 ? 'Neither' : 'None'} of its ${peers} hosts answers`
+  if (othersOf(known).every(isOut))
+    return `${hosts}. This host reaches no other site, so the fault may be there or in the line of ${known.status.site}.`
+  return peers === 1 ? `${hosts}: it is off, or its line is down.` : `${hosts}: most likely its line.`
+}
+
+/** Explains why `vm list` shows an age that is well above the time for which a site has been silent. */
+function earlierReport({ nowMs }: Known, sites: readonly SiteView[]): string {
+  const isEarlier = ({ ageMs, outOfSightSince }: SiteView): boolean =>
+    (timeOf(outOfSightSince) ?? 0) - (nowMs - ageMs) > EARLIER_MS
+  return sites.some(isEarlier)
+    ? ' SEEN in godwit vm list is the time of the last report, which is earlier because an idle site seldom reports.'
+    : ''
 }
 
 /** Describes the commands that bring back the VMs of lost sites. */
@@ -187,6 +205,9 @@ export function failoverOf({ sites, vms }: Known, what: string, isThere: (vm: Vm
   const vm = lost.find((each) => each.safeAt !== undefined && isDown(each)) ?? lost.find(isDown)
   if (vm === undefined) return ''
   const isCopied = vm.copy?.at && sites.some((site) => site.name === vm.site && !isOut(site))
+  // A VM without a reported replica may still have a point elsewhere, such as the disks that a move has left behind.
+  if (!isCopied && vm.safeAt === undefined)
+    return ` If ${what} is lost, godwit vm failover ${placeOf(vm)} works only if a remaining host has a recovery point, and no replica is known. Otherwise restore a backup.`
   const source = isCopied ? `its copy on ${vm.copy?.at}` : 'a recovery point'
   return ` If ${what} is lost, godwit vm failover ${placeOf(vm)} brings ${lost.length === 1 ? 'its' : 'a'} VM back from ${source}.`
 }

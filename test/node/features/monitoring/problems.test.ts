@@ -24,6 +24,17 @@ test('a site that is cut off is one problem, with its hosts and VMs', (t) => {
   t.regex(problems[0]?.text ?? '', /^Neither of its 2 hosts answers: most likely its line\. Its 3 VMs ran/)
 })
 
+test('with two sites, neither line is blamed, and no failover is promised without a replica', (t) => {
+  const all = known({ cut: ['arlon'] })
+  const sites = all.sites
+    .filter(({ name, self }) => self || name === 'arlon')
+    .map((site) => ({ ...site, ageMs: 3_600_000 }))
+  const text = first({ ...all, sites })?.text ?? ''
+  t.regex(text, /may be there or in the line of head-office/)
+  t.regex(text, /SEEN in godwit vm list is the time of the last report/)
+  t.regex(text, /works only if a remaining host has a recovery point/)
+})
+
 test('several sites are joined, and all of them mean the own line', (t) => {
   t.is(first(known({ cut: ['aalst', 'arlon'] }))?.title, '2 sites are cut off: aalst and arlon')
   const alone = problemsOf(known({ cut: ['aalst', 'antwerp', 'arlon'] }))
