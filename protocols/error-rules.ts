@@ -608,7 +608,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.peer} still has VMs: ${f.vms.slice(0, 8).join(', ')}`,
     next: (f) =>
       f.next ??
-      `godwit vm move VM --to PEER; godwit peer remove ${f.peer} --force leaves them on it, also when it is lost for good`,
+      `godwit peer drain ${f.peer} --move-vms; godwit peer remove ${f.peer} --force leaves them on it, also when it is lost for good`,
   },
   VOLUME_REFUSED: {
     retry: false,

@@ -117,7 +117,7 @@ test('peer remove refuses a peer with VMs, and names the commands to move or lea
   t.is(said.exit, 4)
   t.regex(
     said.err,
-    /heron still has VMs: db, web\n {2}try: godwit vm move VM --to PEER; godwit peer remove heron --force/,
+    /heron still has VMs: db, web\n {2}try: godwit peer drain heron --move-vms; godwit peer remove heron --force/,
   )
 })
 
