@@ -7,7 +7,9 @@ import { fakeIo, peerView, refusing, type Replies, served, spec, type, vmView } 
 
 async function run(line: string, replies: Replies = {}, stdoutTty = false) {
   const peer = await served(replies)
-  return type(peer, line.split(' '), fakeIo({ stdoutTty })).finally(() => peer.end())
+  const result = await type(peer, line.split(' '), fakeIo({ stdoutTty }))
+  await peer.end()
+  return result
 }
 
 test('a terminal gets the address of a forwarded port', async (t) => {
