@@ -62,7 +62,7 @@ test('it has no native parts and no peer, and says so', async (t) => {
   t.notRegex(readFileSync(join(root, 'package.json'), 'utf8'), /"(os|cpu|scripts|dependencies)"/)
   t.regex((await laptop('up')).err, /this is the client for laptops/)
   t.regex((await laptop('vm list')).err, /not an operator of any mesh yet/)
-  for (const line of ['version', 'completion zsh', 'schema', 'image catalog', 'mesh list'])
+  for (const line of ['version', 'completion zsh', 'schema', 'schema api', 'image catalog', 'mesh list'])
     must(await laptop(line))
 })
 

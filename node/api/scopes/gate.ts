@@ -19,7 +19,7 @@ import { isTrusted, rightsOfSite } from '../../state/site-rights.ts'
 import type { Border } from '../signers/border.ts'
 import { type Demand, sameRequest } from '../signers/requests.ts'
 import { deny } from './request.ts'
-import { ruleOf } from './table.ts'
+import { needsAdmin, ruleOf } from './table.ts'
 import type { Context } from '../../features/context.ts'
 
 export type Asking = {
@@ -114,7 +114,7 @@ function* admit(
   const rule = ruleOf(method)
   if (rights.role === 'viewer' && !isForViewers(method))
     deny(request, (isMethod(method) && closedToViewers(method)) || 'it is for operators')
-  if (rights.role !== 'admin' && (rule === undefined || rule.isForAdmins)) deny(request, 'it is for admins')
+  if (rights.role !== 'admin' && needsAdmin(method)) deny(request, 'it is for admins')
   if (covers(rights, {})) return { params, shown: (answer) => answer }
   const { checks, shows } = rule ?? deny(request, 'it concerns the whole mesh')
   for (const check of checks) yield* routineOf(check, request)

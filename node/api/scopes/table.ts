@@ -327,3 +327,9 @@ export const RULES: readonly Rule[] = [
 const byName = new Map(RULES.flatMap((rule) => rule.methods.map((method) => [method, rule] as const)))
 
 export const ruleOf = (method: RequestName): Rule | undefined => byName.get(method)
+
+/** Whether only admins may send the request. That includes every request without a rule. */
+export function needsAdmin(method: RequestName): boolean {
+  const rule = ruleOf(method)
+  return rule === undefined || rule.isForAdmins === true
+}

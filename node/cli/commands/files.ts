@@ -68,17 +68,29 @@ export const FILE_COMMANDS: readonly Command[] = [
   {
     name: 'schema',
     isLocal: true,
-    summary: 'Print the JSON Schema of the files for apply',
+    summary: 'Print the JSON Schema of the files for apply, or of the client library',
+    about:
+      'With `api`, it prints each operation of `godwit/client`: the schemas of its parameters and its answer, whether it changes something, and the role that it needs.',
     arguments: [
-      { name: 'kind', summary: `${KINDS.join(', ')}; default: any of them`, optional: true, complete: KINDS },
+      {
+        name: 'kind',
+        summary: `${KINDS.join(', ')}; default: any of them. Or api, for the client library`,
+        optional: true,
+        complete: [...KINDS, 'api'],
+      },
     ],
     examples: [
       ['schema', 'save it as godwit.schema.json for an editor'],
       ['schema fleet', 'of one kind'],
+      ['schema api', 'the operations of the client library'],
     ],
     async run({ io, words: { kind: typed } }) {
+      if (typed === 'api') {
+        io.out(`${jsonText((await import('../api-schema.ts')).apiSchema(), 2)}\n`)
+        return 0
+      }
       const kind = KINDS.find((each) => each === typed)
-      if (kind !== typed) usage(`${typed} is not a kind of document: write ${KINDS.join(', ')}`)
+      if (kind !== typed) usage(`${typed} is not a kind of document: write ${KINDS.join(', ')}, or api`)
       io.out(`${jsonText((await import('../files/schema.ts')).jsonSchemaOf(kind), 2)}\n`)
       return 0
     },

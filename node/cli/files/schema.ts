@@ -31,9 +31,6 @@ export function jsonSchemaOf(kind: KindName | undefined): Schema {
 function widened(schema: Schema, isTemplate: boolean, key = ''): Schema {
   const { additionalProperties: others, description, items, properties, type } = schema
   const inner = (each: unknown, name?: string): Schema => widened(each as Schema, isTemplate, name)
-  const sizes = Object.entries(SPEC_ALIASES)
-    .filter(([, stored]) => properties?.[stored] !== undefined)
-    .map(([alias]) => [alias, { type: ['string', 'integer'], description: 'a size with its unit: 2GiB' }])
   const wide = {
     ...schema,
     // A string key also accepts numbers and booleans, because `port: 80` is read as the text that was typed.
@@ -42,7 +39,7 @@ function widened(schema: Schema, isTemplate: boolean, key = ''): Schema {
     ...(typeof others === 'object' && { additionalProperties: inner(others) }),
     ...(properties && {
       properties: Object.fromEntries([
-        ...sizes,
+        ...sizeAliasesOf(schema),
         ...Object.entries(properties).map(([name, each]) => [name, inner(each, name)]),
       ]),
     }),
@@ -54,3 +51,9 @@ function widened(schema: Schema, isTemplate: boolean, key = ''): Schema {
   if (key === 'count') return either(wide, properties?.['min'] as Schema)
   return isTemplate && type !== 'object' && type !== 'array' ? either(wide) : wide
 }
+
+/** Returns the properties that take an object's sizes with a unit, such as `memory` for `memoryMiB`. */
+export const sizeAliasesOf = ({ properties }: Schema): [string, Schema][] =>
+  Object.entries(SPEC_ALIASES)
+    .filter(([, stored]) => properties?.[stored] !== undefined)
+    .map(([alias]) => [alias, { type: ['string', 'integer'], description: 'a size with its unit: 2GiB' }])
