@@ -133,6 +133,11 @@ function fill(root: string, arch: Arch): void {
     copy(join(PROJECT, 'docs/examples/runtimes', name), join(root, 'usr/share/godwit/runtimes', name), 0o755)
   copy(join(PROJECT, 'docs/examples/checks/smart'), join(root, 'usr/share/godwit/checks/smart'), 0o755)
   copy(join(PROJECT, 'docs/examples/os/apt'), join(root, 'usr/share/godwit/os/apt'), 0o755)
+  for (const [name, mode] of [
+    ['inventory', 0o755],
+    ['library/godwit_vm.py', 0o644],
+  ] as const)
+    copy(join(PROJECT, 'docs/examples/ansible', name), join(root, 'usr/share/godwit/ansible', name), mode)
   write(join(root, 'usr/share/man/man1/godwit.1.gz'), gzipSync(manualPage(), { level: 9 }))
   write(join(root, 'usr/share/doc/godwit/copyright'), COPYRIGHT)
 }
