@@ -2,6 +2,7 @@
  * Handles the work that a site's leader asks of a host for its fleets: downloading images, making a recovery point, and
  * running checks.
  */
+import type { Progress } from '../../../migration/swarm/progress.ts'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { FLEET_COUNT_MAX, FLEETS_MAX } from '../../../protocols/limits.ts'
@@ -24,6 +25,7 @@ type Work = {
   branch?: Branch<DiskState>
   endedMs?: number
   download?: { cancel(): void }
+  progress?: Progress
   use?: { release(): void }
 }
 
@@ -49,11 +51,22 @@ export const FLEET_HOST_WORK = {
     const key = `${name} ${isNext || isBegun}`
     const fetched = yield* follow(context, { key, subject, freshMs: Infinity }, function* (work) {
       work.use = context.retention.use(...imagesOf(images))
-      yield* waitFor((done) => (work.download = context.pull({ images, holders }, () => {}, done)))
+      yield* waitFor(
+        (done) =>
+          (work.download = context.pull({ images, holders }, (progress) => (work.progress = progress), done)),
+      )
       return images
     })
     return { isDone: fetched !== undefined }
   },
+
+  'fleet.downloads': (context, { params: { name } }) =>
+    [false, true].flatMap((isNext) => {
+      const { endedMs, progress } = worksOf(context).get(`${name} ${isNext}`) ?? {}
+      if (progress === undefined || endedMs !== undefined) return []
+      const { doneBytes, sources, totalBytes, wireBytes } = progress
+      return { host: context.config.identity.peerName, doneBytes, totalBytes, wireBytes, sources }
+    }),
 
   *'fleet.point'(context, { params: { name: vm } }) {
     const { ports, vms } = context

@@ -2,11 +2,12 @@
 import { newUlid } from '../../../protocols/ids.ts'
 import { FLEET_COUNT_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
-import { attempt, poll, type Routine } from '../../base/routine.ts'
+import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
+import { askPeers } from '../../toolkit/ask-peers.ts'
 import { atNamedLeader, atNamedSite } from '../../toolkit/ask-site.ts'
 import { isConflict } from './rules/local-changes.ts'
 import { changesOf, nameOf } from './rules/members.ts'
@@ -28,7 +29,12 @@ const ORDER_MS = 20_000
 export const FLEET_ORDERS = {
   *'fleet.site'(context, call) {
     yield* atNamedSite(context, call)
-    return show(context, find(context, call.params.name))
+    const { downloads, name } = call.params
+    const shown = show(context, find(context, name))
+    if (downloads === undefined) return shown
+    const hosts = Object.keys(context.agreement.site.state.hosts)
+    const asked = yield* parallel(hosts, (host) => askPeers(context, 'fleet.downloads', { name }, host))
+    return { ...shown, downloads: asked.flatMap(({ answers }) => [...answers.values()].flat()) }
   },
 
   *'fleet.order'(context, call) {

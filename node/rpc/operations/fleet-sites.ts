@@ -11,6 +11,15 @@ import { flag, IMAGE_ID, named, type Rows, typedName, VM_ID } from './row.ts'
 
 const atSite = named.extend({ site: typedName.optional().describe("this peer's site when absent") })
 
+/** A host's download of the images of a fleet. */
+const download = z.object({
+  host: z.string(),
+  doneBytes: z.number(),
+  totalBytes: z.number(),
+  wireBytes: z.number().describe('bytes sent and received'),
+  sources: z.number().describe('peers that send data'),
+})
+
 const fleetSite = z.object({
   name: z.string(),
   site: z.string(),
@@ -37,11 +46,18 @@ const fleetSite = z.object({
       conflict: z.boolean().describe('the files have changed this key since'),
     }),
   ),
+  downloads: z.array(download).optional().describe('on request: of the hosts that have answered'),
 })
 export type FleetSite = z.infer<typeof fleetSite>
 
 export const FLEET_SITE_OPERATIONS = {
-  'fleet.site': { params: atSite, answer: fleetSite, kind: 'fleet-site', changes: false, askers: 'mesh' },
+  'fleet.site': {
+    params: atSite.extend({ downloads: z.literal(true).optional() }),
+    answer: fleetSite,
+    kind: 'fleet-site',
+    changes: false,
+    askers: 'mesh',
+  },
   'fleet.order': {
     params: atSite.extend({
       order: z.enum(['hold', 'resume', 'reset', 'recreate', 'adopt', 'release']),
@@ -84,6 +100,7 @@ export const FLEET_SITE_QUESTIONS = {
     answer: z.object({ isDone: z.boolean() }),
     askers: 'site',
   },
+  'fleet.downloads': { params: named, answer: z.array(download), askers: 'site' },
   /** Drives a host's update to a revision of the fleet of hosts. Revision 0 means the host's last stable revision. */
   'fleet.host': {
     params: named.extend({ revision: z.int().min(0), order: z.enum(['begin', 'keep']).optional() }),
