@@ -85,13 +85,17 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['nodemailer', /^node\/observation\/alerts\/mail\.ts$/],
   ['commander', /^(node\/cli\/|simulator\/(cli|nightly\/main)\.ts$)/],
   ['cli-table3', /^node\/cli\//],
-  ['hono', /^node\/(endpoints\/status\/|cli\/ui\/server)/],
+  ['hono', /^node\/(endpoints\/status\/|cli\/ui\/(routes|server))/],
   ['@hono/', /^node\/(endpoints\/status\/|cli\/ui\/server)/],
   ['ws', /^(node\/cli\/ui\/|test\/node\/cli\/ui\.test)/],
   ['@xterm/', /^node\/cli\/ui\/page\//],
+  ['preact', /^node\/cli\/ui\/page\//],
+  ['@preact/', /^node\/cli\/ui\/page\//],
+  ['lucide-preact', /^node\/cli\/ui\/page\//],
+  ['uplot', /^node\/cli\/ui\/page\//],
   ['oidc-provider', /^test\/drills\/examples\.test\.ts$/],
   ['prom-client', /^node\/(observation\/metrics\.ts$|endpoints\/status\/)/],
-  ['esbuild', /^node\/packaging\/(bundler|laptop)\.ts$/],
+  ['esbuild', /^node\/packaging\/(bundler|console|laptop)\.ts$/],
   ['pino', /^node\/base\/log\.ts$/],
   [
     'yaml',
@@ -210,8 +214,8 @@ const WORDS: readonly [what: string, pattern: RegExp][] = [
 ]
 
 const root = join(import.meta.dirname, '..')
-const files = globSync(`{${FOLDERS.join(',')}}/**/*.{ts,js,mjs}`, { cwd: root }).sort()
-const sources = files.filter((file) => file.endsWith('.ts'))
+const files = globSync(`{${FOLDERS.join(',')}}/**/*.{ts,tsx,js,mjs}`, { cwd: root }).sort()
+const sources = files.filter((file) => /\.tsx?$/.test(file))
 const rank = (path: string): number => FOLDERS.indexOf(path.split('/')[0] ?? '')
 const roomOf = (path: string): string => path.split('/')[1] ?? ''
 const featureOf = (path: string): string | undefined => /^node\/features\/([^/]+)\//.exec(path)?.[1]
@@ -290,7 +294,7 @@ const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
     file.startsWith('node/') && rowOf(file) === -1 ? ['is in a folder without a row'] : [],
   'imports name TypeScript or JSON files': ({ own }) =>
     own
-      .filter((path) => !/\.(ts|json)$/.test(path) && path !== BUNDLE_READER)
+      .filter((path) => !/\.(tsx?|json)$/.test(path) && path !== BUNDLE_READER)
       .map((path) => `${path} does not end in .ts`),
   'only its adapter imports a package': ({ file, imports }) =>
     imports
@@ -317,7 +321,7 @@ const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
     /^export default\b/m.test(code) ? ['has a default export'] : [],
   'no file is an index.ts': ({ file }) => (/(^|\/)index\.ts$/.test(file) ? ['is an index.ts'] : []),
   'files are named in kebab-case': ({ file }) =>
-    /^(.*\/)?[a-z0-9]+(-[a-z0-9]+)*(\.test|\.d)?\.ts$/.test(file) ? [] : ['is not named in kebab-case'],
+    /^(.*\/)?[a-z0-9]+(-[a-z0-9]+)*(\.test|\.d)?\.tsx?$/.test(file) ? [] : ['is not named in kebab-case'],
 }
 
 /** Returns the first statement of the code with empty brackets. Of their content only a spread after the `=` remains. */

@@ -27,6 +27,10 @@ export type Io = {
   readonly isClient?: boolean
   /** Replaces this process's terminal for the console of a guest. */
   readonly terminal?: () => Terminal
+  /** Replaces this process's standard input for an image. */
+  readonly input?: { readonly bytes: number; readonly parts: AsyncIterable<Uint8Array> }
+  /** Set for the commands of the web console. A word that could name an image or a file then never means the file. */
+  readonly namesNoFiles?: true
   /** Replaces this process's streams for binary output. */
   readonly bytes?: (stream: 'out' | 'err', bytes: Uint8Array) => void
   /** Connects to a simulated peer instead of the control socket. */

@@ -1,12 +1,13 @@
 /** `--cdrom ./debian.iso`: imports a file or a URL as the image `debian.iso`, and puts that image into the drive. */
 import { existsSync, statSync } from 'node:fs'
 import { open } from 'node:fs/promises'
-import { basename, resolve } from 'node:path'
+import { resolve } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { ISO_HEAD_BYTES, isoFault } from '../../storage/images/iso-size.ts'
 import { runImport } from './commands/job.ts'
 import { unless, usage } from './failures.ts'
+import { imageNameOf } from './iso-name.ts'
 import { readByPeer } from './named-files.ts'
 import type { Session } from './session.ts'
 import { exitOf } from './waits/job.ts'
@@ -17,17 +18,19 @@ type Iso = { readonly typed: string; readonly name: string; readonly bytes: numb
 
 const IS_URL = /^https?:\/\//i
 const IS_PATH = /^\.{0,2}\//
-const SUFFIX = '.iso'
 
 /** Returns the values of --cdrom that are files or URLs. The size of a URL is unknown, and given as 1. */
 export function typedIsos(session: Session): Iso[] {
   const single = session.text('cdrom')
   return (single === undefined ? session.list('cdrom') : [single]).flatMap((typed) => {
-    if (IS_URL.test(typed)) return { typed, name: imageNameOf(typed.replace(/[?#].*/, '')), bytes: 1 }
+    if (IS_URL.test(typed))
+      return { typed, name: imageNameOf(typed.replace(/[?#].*/, ''), NAME_LENGTH_MAX), bytes: 1 }
+    if (session.io.namesNoFiles) return []
     const path = resolve(session.io.cwd, typed)
     // The name of an image has to work also in a folder that this user may not read, where `statSync` throws.
     const found = existsSync(path) ? statSync(path) : undefined
-    if (found?.isDirectory() === false) return { typed, name: imageNameOf(typed), bytes: found.size }
+    if (found?.isDirectory() === false)
+      return { typed, name: imageNameOf(typed, NAME_LENGTH_MAX), bytes: found.size }
     return IS_PATH.test(typed) ? usage(`--cdrom ${typed}: there is no such file that you may read`) : []
   })
 }
@@ -85,12 +88,4 @@ async function importIso(session: Session, { name, typed }: Iso): Promise<string
     ? run(typed)
     : readByPeer(session, resolve(session.io.cwd, typed), run))
   return exit === 0 ? image : exit
-}
-
-/** The name always ends with `.iso`, so that the file does not become a new version of a disk's image. */
-function imageNameOf(path: string): string {
-  const stem = basename(path.toLowerCase(), SUFFIX)
-    .replaceAll(/[^a-z0-9._]+/g, '-')
-    .replace(/^[._-]+/, '')
-  return (stem.slice(0, NAME_LENGTH_MAX - SUFFIX.length) || 'cdrom') + SUFFIX
 }

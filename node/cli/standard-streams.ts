@@ -23,10 +23,14 @@ import type { Parts } from '../../storage/files/import/byte-stream.ts'
 
 /** Calls `run` with the path under which the peer reads this command's standard input. */
 export function withInput(session: Session, run: (path: string) => Promise<number>): Promise<number> {
-  if (session.io.stdinTty) usage('standard input is a terminal: godwit image import NAME - < FILE')
+  const { bytes, parts } = session.io.input ?? standardInput(session)
+  return withSocket(session, sending(parts), (path) => run(withFile(path, { bytes })))
+}
+
+function standardInput({ io }: Session): { bytes: number; parts: Parts } {
+  if (io.stdinTty) usage('standard input is a terminal: godwit image import NAME - < FILE')
   const input = fstatSync(0)
-  const bytes = input.isFile() ? input.size : 0
-  return withSocket(session, sending(process.stdin), (path) => run(withFile(path, { bytes })))
+  return { bytes: input.isFile() ? input.size : 0, parts: process.stdin }
 }
 
 /** Calls `run` with the path under which the peer writes to this command's standard output. */

@@ -23,6 +23,8 @@ export function makeApplication(folder: string, archs: readonly Arch[]): void {
   rmSync(folder, { recursive: true, force: true })
   run('tsc', ['-p', join(import.meta.dirname, 'tsconfig.json'), '--outDir', folder])
   assert(existsSync(join(folder, 'node/main.js')), 'the compiler has written nothing')
+  // The compiler follows the import by which a checkout builds the console.
+  rmSync(join(folder, 'node/packaging'), { recursive: true, force: true })
   for (const file of globSync(`${FOLDERS}/**/*.*`, { cwd: PROJECT })) {
     if (COMPILED.test(file) || LEFT_OUT.test(file)) continue
     mkdirSync(dirname(join(folder, file)), { recursive: true })
@@ -41,7 +43,10 @@ export function makeApplication(folder: string, archs: readonly Arch[]): void {
 /** Returns the npm packages that the product imports. `folder` is a checkout or the compiled application. */
 export function importedBy(folder: string): string[] {
   const names = new Set<string>()
-  for (const file of globSync(`${FOLDERS}/**/*.{js,ts}`, { cwd: folder, exclude: ['node/packaging/**'] })) {
+  for (const file of globSync(`${FOLDERS}/**/*.{js,ts}`, {
+    cwd: folder,
+    exclude: ['node/packaging/**', 'node/cli/ui/page/**'],
+  })) {
     const text = readFileSync(join(folder, file), 'utf8')
     for (const [, name = ''] of text.matchAll(
       /(?:\bfrom |^import |\bimport\(|\brequire\d*\.resolve\()['"]((?:@[\w.-]+\/)?[\w][\w.-]*)(?:\/[\w./-]+)?['"]/gm,

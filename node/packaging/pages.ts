@@ -1,11 +1,12 @@
 /** Supplies the finished web pages, which the bundle and the packages contain in place of the modules that build them. */
-import { uiHtml } from '../cli/ui/ui-html.ts'
+import { buildConsole } from './console.ts'
 import { pageHtml } from '../endpoints/status/page-html.ts'
 
-export const PAGE_SOURCES = 'node/{endpoints/status/{look.css,page-builder.ts,page/*},cli/ui/page/*}'
+export const PAGE_SOURCES =
+  'node/{endpoints/status/{*.css,page-builder.ts,page/*},cli/ui/{model,page}/**/*.*,packaging/console.ts}'
 
 /** The text of each module, by its path without the extension, which differs between a checkout and a package. */
 export const BUILT_PAGES: Readonly<Record<string, () => string>> = {
   'node/endpoints/status/page-html': () => `export const pageHtml = () => ${JSON.stringify(pageHtml())}\n`,
-  'node/cli/ui/ui-html': () => `export const uiHtml = () => ${JSON.stringify(uiHtml())}\n`,
+  'node/cli/ui/ui-files': () => `export const uiFiles = () => (${JSON.stringify(buildConsole())})\n`,
 }

@@ -35,3 +35,7 @@ export function defaultUserData(user: string, password: string | undefined): str
 /** Returns the user of a VM that has the default user data, or undefined for other user data. */
 export const defaultUserIn = (userData: string): string | undefined =>
   new RegExp(String.raw`^${USER_LINE}(\w[\w.-]{0,63})$`, 'm').exec(userData)?.[1]
+
+/** Returns the password that the user data gives the default user, or undefined if it is not written as above. */
+export const defaultPasswordIn = (userData: string): string | undefined =>
+  /^password: "(\w+)"$/m.exec(userData)?.[1]

@@ -76,6 +76,6 @@ async function writeFiles(folder: string, files: readonly Written[]): Promise<vo
 }
 
 const style = (): string =>
-  ['../../node/endpoints/status/look.css', 'report.css']
+  ['../../node/endpoints/status/colours.css', '../../node/endpoints/status/look.css', 'report.css']
     .map((file) => readFileSync(new URL(file, import.meta.url), 'utf8'))
     .join('')

@@ -9,11 +9,9 @@ import { useQemu10 } from '../guest/qemu-10.ts'
 import { serverImage } from '../guest/server-image.ts'
 import { Mirror } from '../lab/mirror.ts'
 import { Browser } from './browser.ts'
-import { Ui } from './ui.ts'
+import { CONSOLE, Ui } from './ui.ts'
 
 const LIMIT_MS = 30 * 60_000
-const CONSOLE = '.xterm-rows'
-const KEYS = '.xterm textarea'
 useQemu10()
 
 const mesh = new Mesh()
@@ -34,15 +32,9 @@ const test = (title: string, run: (t: ExecutionContext) => Promise<void>): void 
 const godwit = async (line: string, input = '', at = quay) =>
   must(await mesh.godwit(at, line.split(' '), { env, input, limitMs: LIMIT_MS }))
 
-/** The shell works out the mark, so the echo of the line does not have it. */
-async function inShell(line: string, wanted: RegExp): Promise<void> {
-  await ui.type(KEYS, line)
-  await ui.shows(CONSOLE, wanted)
-}
-
 async function logIn(): Promise<void> {
-  await inShell('debian', /Password:/)
-  await inShell(password, /debian@web:~\$/)
+  await ui.inGuest('debian', /Password:/)
+  await ui.inGuest(password, /debian@web:~\$/)
 }
 
 ava.serial.before(async (t) => {
@@ -110,67 +102,57 @@ test('the browser takes a snapshot', async (t) => {
   })
   ui = new Ui(await Browser.open())
   await ui.visit((await printed.promise).trim())
-  await ui.press('#vm-table', 'web')
-  await ui.press('#chosen', 'Console')
+  await ui.press('.tree', 'web')
+  await ui.press('main', 'Show the password')
+  await ui.shows('main', new RegExp(`debian, with the password ${password}`))
+  await ui.press('main', 'Console')
   await ui.shows(CONSOLE, /debian@web/)
-  await inShell('clear; echo before > note; sync; echo synced-$((1 + 1))', /synced-2/)
-  await ui.press('#chosen', 'Take a snapshot…')
-  await ui.fill('snapshot', 'noon')
-  await ui.fill('description', "<b>it's text</b>")
-  await ui.press('#form', 'Take a snapshot')
-  t.regex(
-    await ui.ended(),
-    /^godwit vm snapshot create harbour\/web noon --description '<b>it'\\''s text<\/b>'[^]*Done/,
-  )
-  await ui.shows('#snapshots', /noon[^]*<b>it's text<\/b>[^]*goes on from here/)
+  await ui.inGuest('clear; echo before > note; sync; echo synced-$((1 + 1))', /synced-2/)
+  await ui.press('main', 'Snapshot')
+  t.regex(await ui.submit({ snapshot: 'noon' }), /^godwit vm snapshot create harbour\/web noon/)
 })
 
 test('the browser moves it live, and the console stays open', async (t) => {
-  await inShell('clear; echo after > note; KEPT=memory; echo set-$KEPT', /set-memory/)
-  await ui.press('#chosen', 'Move…')
-  await ui.fill('to', 'hill')
-  await ui.shows('.forecast', /runs on, with a short pause/)
-  await ui.picture('forecast')
-  await ui.press('#form', 'Move')
-  await ui.shows('#commands', /\[2\/4\]: sending/)
-  await ui.shows('#moves-title', /^Moves/)
+  await ui.inGuest('clear; echo after > note; KEPT=memory; echo set-$KEPT', /set-memory/)
+  await ui.press('main', 'Move', 'hill')
+  await ui.shows('main', /The guest pauses for/)
+  await ui.press('main', 'Start the move')
+  await ui.shows('.job', /Sending[^]*sent.*from quay/)
   await ui.picture('move')
   const said = await ui.ended()
   t.regex(said, /mode +live[^]*moved web to hill\/mast in[^]*Done/)
   t.regex(said, /the move to mast sends .*, and takes .*; harbour\/web is paused for /)
   t.log(said)
   await ui.shows(CONSOLE, /moved here from harbour\/quay/)
-  await inShell('echo kept-$KEPT', /kept-memory/)
-  await ui.shows('#chosen', /hill\/web\s+running on mast/)
-  await ui.shows('#viewer .command', /godwit vm console hill\/web/)
+  await ui.inGuest('echo kept-$KEPT', /kept-memory/)
+  await ui.shows('.heading', /hill \/ mast/)
+  await ui.shows('.viewer .command', /godwit vm console hill\/web/)
 })
 
 test('the browser restores it, after a question', async (t) => {
-  await ui.press('#snapshots', 'Restore')
-  await ui.shows('#commands', /End the guest of hill\/web, and take it back to noon/)
-  await ui.picture('question')
-  await ui.press('#commands', 'Yes')
-  t.regex(await ui.ended(), /Done/)
+  await ui.press('main', 'Protection', 'Restore: noon')
+  await ui.submit({}, /End the guest of hill\/web, and take it back to noon/)
+  await ui.press('main', 'Console')
   await ui.shows(CONSOLE, /Cloud-init .* finished/)
-  await inShell('', /web login: /)
+  await ui.inGuest('', /web login: /)
   await logIn()
-  await inShell('clear; echo note-$(cat note)', /note-before/)
+  await ui.inGuest('clear; echo note-$(cat note)', /note-before/)
   await ui.picture('restored')
   t.deepEqual(ui.browser.complaints, [])
 })
 
 test('text is typed on its screen', async (t) => {
   const text = 'Mixed CASE, 1 + 2 = 3: it\'s "all" here!'
-  await inShell(
+  await ui.inGuest(
     'clear; sudo systemctl stop getty@tty1; echo reads-$((1 + 1)); sudo head -n 1 /dev/tty1 > typed',
     /reads-2/,
   )
-  await ui.press('#chosen', 'Screen')
+  await ui.press('main', 'Screen')
   await until('the screen', () => ui.browser.run(`document.querySelector('.glass canvas')?.width > 0`))
-  await ui.type('#viewer input', text)
+  await ui.type('.viewer input', text)
   await until('the last key', () => ui.browser.run(`document.activeElement.matches('canvas')`))
-  await ui.press('#chosen', 'Console')
+  await ui.press('main', 'Console')
   await ui.shows(CONSOLE, /debian@web/)
-  await inShell('clear; echo typed-$(cat typed)-$((2 + 2))', /typed-.*-4/)
+  await ui.inGuest('clear; echo typed-$(cat typed)-$((2 + 2))', /typed-.*-4/)
   t.true((await ui.textOf(CONSOLE)).includes(`typed-${text}-4`))
 })

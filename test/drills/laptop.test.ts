@@ -81,7 +81,9 @@ test('the only login needs no name, and one of several does', async (t) => {
   const { headers } = await fetch(first, { redirect: 'manual' })
   const own = { headers: { cookie: headers.get('set-cookie')?.split(';')[0] ?? '' } }
   const page = (path: string) => fetch(new URL(`${headers.get('location')}${path}`, first), own)
-  t.regex(await (await page('')).text(), /<bdi>attic<\/bdi>/)
+  t.regex(await (await page('console.js')).text(), /Create a VM/)
+  t.like(await (await page('setup')).json(), { value: { rights: { role: 'admin' } } })
+  t.like(await (await page('read/peer.show?params={"name":"attic"}')).json(), { value: { self: true } })
   for (const file of ['novnc/core/rfb.js', 'novnc/vendor/pako/lib/zlib/inflate.js', 'xterm/lib/xterm.mjs'])
     t.is((await page(`lib/${file}`)).status, 200)
 })

@@ -1,23 +1,34 @@
-/** The page of `godwit ui` in Chromium, used by the words on its buttons. GODWIT_PICTURES=FOLDER keeps the screenshots. */
-import { writeFileSync } from 'node:fs'
+/** The web console in Chromium, used by the words on its controls. GODWIT_PICTURES=FOLDER keeps the screenshots. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { until } from '../e2e/support.ts'
 import type { Browser } from './browser.ts'
 
-/** An emulated Debian boots in this time. */
-const SHOWN_MS = 600_000
+export const CONSOLE = '.xterm-rows'
+const KEY_CODES = { Enter: 13, Tab: 9, Escape: 27, ArrowLeft: 37, k: 75, ']': 221 }
+export const CTRL = 2
 
 export class Ui {
   readonly browser: Browser
+  readonly #patienceMs: number
 
-  constructor(browser: Browser) {
+  /** @param patienceMs How long to wait for something to be shown. An emulated Debian boots within the default. */
+  constructor(browser: Browser, patienceMs = 600_000) {
     this.browser = browser
+    this.#patienceMs = patienceMs
   }
 
   async visit(address: string): Promise<void> {
-    await this.browser.screen({ width: 1_600, height: 1_000 })
+    await this.browser.screen({ width: 1_280, height: 800 })
     await this.browser.visit(address)
-    await this.shows('.script #vms', /Create a VM/)
+    await this.shows('h1', /./)
+  }
+
+  async reload(): Promise<void> {
+    await this.browser.run(`document.querySelector('h1').remove()`)
+    await this.browser.do('Page.reload')
+    await this.shows('h1', /./)
   }
 
   textOf(selector: string): Promise<string> {
@@ -25,49 +36,127 @@ export class Ui {
     return this.browser.run<string>(text).then((shown) => shown.replaceAll('\u00a0', ' '))
   }
 
-  async shows(selector: string, wanted: RegExp): Promise<void> {
-    let text = ''
-    await until(
-      `${selector} to show ${wanted}`,
-      async () => wanted.test((text = await this.textOf(selector))),
-      SHOWN_MS,
-    ).catch((error: Error) =>
-      Promise.reject(new Error(`${error.message}: ${text}\n${this.browser.complaints.join('\n')}`)),
-    )
+  shows(selector: string, wanted: RegExp): Promise<void> {
+    return this.#until(`${selector} to show ${wanted}`, async () => wanted.test(await this.textOf(selector)))
   }
 
-  async press(within: string, title: string): Promise<void> {
-    const found = `[...document.querySelectorAll('${within} button')].find((each) => each.innerText.trim() === ${JSON.stringify(title)})`
-    await until(`a button ${title} in ${within}`, () =>
-      this.browser.run(`${found} !== undefined && (${found}.click(), true)`),
-    )
+  holds(expression: string): Promise<void> {
+    return this.#until(expression, () => this.browser.run(`Boolean(${expression})`))
   }
 
-  async fill(name: string, value: string): Promise<void> {
-    await this.browser.run(`{
-      const field = document.querySelector('#form [name=${name}]')
-      field.value = ${JSON.stringify(value)}
-      field.dispatchEvent(new Event('input', { bubbles: true }))
-    }`)
+  /** Clicks the controls with these titles or labels, one after the other. */
+  async press(within: string, ...titles: string[]): Promise<void> {
+    for (const title of titles)
+      await this
+        .holds(`[...document.querySelectorAll(${JSON.stringify(`${within} :is(button:enabled, a, input, label, summary)`)})]
+        .filter((each) => [each.ariaLabel, each.innerText.trim().split('\\n')[0]].includes(${JSON.stringify(title)}))
+        .some((each) => (each.focus(), each.click(), true))`)
   }
 
-  /** A line, into the element with the focus. */
+  async fillIn(values: Record<string, string>): Promise<void> {
+    for (const [name, value] of Object.entries(values))
+      await this.holds(`[...document.querySelectorAll('.input[name=${name}]')].slice(-1).some((field) => {
+        field.value = ${JSON.stringify(value)}
+        return field.dispatchEvent(new Event('input', { bubbles: true }))
+      })`)
+  }
+
+  async chooseFile(file: string): Promise<void> {
+    const expression = `document.querySelector('[type=file]')`
+    await this.holds(expression)
+    const { result } = await this.browser.do<{ result: { objectId: string } }>('Runtime.evaluate', {
+      expression,
+    })
+    await this.browser.do('DOM.setFileInputFiles', { objectId: result.objectId, files: [file] })
+  }
+
+  async key(key: keyof typeof KEY_CODES, modifiers = 0): Promise<void> {
+    const event = {
+      key,
+      modifiers,
+      windowsVirtualKeyCode: KEY_CODES[key],
+      ...(key === 'Enter' && { text: '\r' }),
+    }
+    for (const type of ['keyDown', 'keyUp'])
+      await this.browser.do('Input.dispatchKeyEvent', { type, ...event })
+  }
+
+  /** Types a line into an element. */
   async type(selector: string, text: string): Promise<void> {
+    await this.holds(`document.querySelector('${selector}')?.checkVisibility()`)
     await this.browser.run(`document.querySelector('${selector}').focus()`)
     await this.browser.do('Input.insertText', { text })
-    const enter = { key: 'Enter', code: 'Enter', windowsVirtualKeyCode: 13 }
-    for (const type of ['keyDown', 'keyUp'])
-      await this.browser.do('Input.dispatchKeyEvent', { type, ...enter })
+    await this.key('Enter')
   }
 
-  /** @returns The text of the newest command, once it has ended. */
+  /** Types a line at the guest's serial console, and waits for its answer. */
+  async inGuest(line: string, wanted: RegExp): Promise<void> {
+    await this.type('.xterm textarea', line)
+    await this.shows(CONSOLE, wanted)
+  }
+
+  /** Opens a page or an action through the search. */
+  async find(words: string): Promise<void> {
+    await this.press('.rail', 'Find or do…')
+    await this.type('.search input', words)
+  }
+
+  /**
+   * Fills and submits the open dialog, and waits until its command has succeeded.
+   * @param question The question that the command asks, which is answered with Yes.
+   * @returns The command line and its output.
+   */
+  async submit(values: Record<string, string> = {}, question?: RegExp): Promise<string> {
+    await this.fillIn(values)
+    await this.holds(
+      `[...document.querySelectorAll('dialog button:enabled:not([type])')].some((each) => (each.click(), true))`,
+    )
+    if (question !== undefined) {
+      await this.shows('dialog .outcome', question)
+      await this.press('dialog', 'Yes')
+    }
+    const printed = await this.ended()
+    if (!printed.endsWith('Done.')) throw new Error(printed)
+    if ((await this.textOf('dialog')) !== '') await this.press('dialog', 'Close')
+    return printed
+  }
+
+  /** Returns the newest command with its output, once it has ended. */
   async ended(): Promise<string> {
-    await this.shows('#commands > :first-child.ended', /./)
-    return this.textOf('#commands > :first-child')
+    await this.press('footer', 'Commands')
+    await this.shows('footer li .outcome', /^(Done|It ended|The result)/)
+    const printed = await this.textOf('footer li')
+    await this.press('footer', 'Commands')
+    return printed.trim()
+  }
+
+  /** Returns the serious violations that axe-core finds, and the elements that reach beyond the screen. */
+  async faults(): Promise<string[]> {
+    if (!(await this.browser.run(`'axe' in window`)))
+      await this.browser.run(
+        `${readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8')};0`,
+      )
+    return this.browser
+      .run(`axe.run({ resultTypes: ['violations'], preload: false }).then(({ violations }) => [
+      ...violations.filter(({ impact }) => impact === 'serious' || impact === 'critical')
+        .map(({ id, nodes: [first] }) => id + ': ' + first.html.slice(0, 150) + first.failureSummary),
+      ...[...document.querySelectorAll('html, main, dialog')].filter((each) => each.scrollWidth > each.clientWidth)
+        .map((each) => each.localName + ' is too wide'),
+    ])`)
   }
 
   async picture(name: string): Promise<void> {
     const folder = process.env['GODWIT_PICTURES']
     if (folder !== undefined) writeFileSync(join(folder, `ui-${name}.png`), await this.browser.picture())
+  }
+
+  async #until(what: string, isTrue: () => Promise<boolean>): Promise<void> {
+    try {
+      await until(what, isTrue, this.#patienceMs)
+    } catch (error) {
+      await this.picture('failure')
+      const shown = [await this.textOf('main'), await this.textOf('dialog'), ...this.browser.complaints]
+      throw new Error([(error as Error).message, ...shown].join('\n'), { cause: error })
+    }
   }
 }

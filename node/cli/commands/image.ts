@@ -193,7 +193,8 @@ async function importImage(session: Session): Promise<number> {
 function isOfCatalog(session: Session): boolean {
   const typed = session.word('path')
   const isArchive = /^(rootfs|[a-z]+-archive):/i.test(typed)
-  return CATALOG_NAME.test(typed) && !isArchive && !existsSync(resolve(session.io.cwd, typed))
+  const isFile = !session.io.namesNoFiles && existsSync(resolve(session.io.cwd, typed))
+  return CATALOG_NAME.test(typed) && !isArchive && !isFile
 }
 
 async function importListed(session: Session, params: object): Promise<number> {

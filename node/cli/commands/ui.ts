@@ -4,7 +4,7 @@ import type { Command } from '../command.ts'
 export const UI: Command = {
   name: 'ui',
   aliases: ['webui'],
-  summary: 'Open the mesh in a browser, with consoles, power, moves, snapshots and rollouts',
+  summary: 'Open the web console, which manages VMs, hosts and sites in a browser',
   about:
     'This command serves the page on 127.0.0.1 until Ctrl-C, and prints an address that works once. Each action is a command ' +
     'that runs here, with your rights. From another machine: ssh -t -L 4790:127.0.0.1:4790 HOST godwit ui --port 4790.',

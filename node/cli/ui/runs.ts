@@ -1,94 +1,48 @@
-/**
- * Runs one command for the web page of `godwit ui`, with a WebSocket as its terminal. Text frames carry the messages of
- * page/actions.ts, and binary frames a console or a screen. The page names a row of the table of actions, and cannot
- * type other commands or flags.
- */
+/** Keeps the runs of `godwit ui`, so that a page that was reloaded finds its commands again. */
 import type { WebSocket } from 'ws'
-import type { Terminal } from '../guest/terminal.ts'
-import type { Io } from '../invocation.ts'
-import { runCli } from '../program.ts'
 import type { Session } from '../session.ts'
-import { type Order, type Report, wordsOf } from './page/actions.ts'
+import { parseRunRequest } from './guards.ts'
+import { Run } from './run.ts'
 
-/** The suffix by which a question is recognised in a command's output (../input/confirmation.ts). */
-const PROMPT = ' [y/N] '
-/** The options of `godwit ui` that its commands inherit, with the environment variable that passes each on. */
-const INHERITED = {
-  socket: 'GODWIT_SOCKET',
-  dataDir: 'GODWIT_DATA_DIR',
-  config: 'GODWIT_CONFIG',
-  signWith: 'GODWIT_SIGN_WITH',
-}
+/** The most concurrent runs. Each takes one of the 64 connections of the peer's control socket. */
+const RUNNING_MAX = 24
+/** The most finished tasks whose output is kept. */
+const ENDED_MAX = 20
 
-export async function runOrder(session: Session, socket: WebSocket, order: Order): Promise<void> {
-  socket.on('error', () => {})
-  const report = (message: Report): void => socket.send(JSON.stringify(message))
-  const words = wordsOf(order)
-  if (typeof words === 'string') report({ kind: 'err', text: `${words}\n` })
-  const code = typeof words === 'string' ? 2 : await runCli(words, ioOf(session, socket, report))
-  report({ kind: 'exit', code })
-  socket.close()
-}
+export class Runs {
+  readonly #session: Session
+  readonly #runs = new Map<number, Run>()
+  #lastId = 0
 
-function ioOf(session: Session, socket: WebSocket, report: (message: Report) => void): Io {
-  const closed = new Promise<string>((resolve) => socket.once('close', () => resolve('SIGHUP')))
-  const interrupts = new Set<() => void>()
-  const interrupt = (): void => interrupts.forEach((run) => run())
-  // Cancel simulates Ctrl-C twice, because only the second Ctrl-C cancels a job.
-  const cancel = (): void => [1, 2].forEach(interrupt)
-  let isCancelled = false
-  let answer = Promise.withResolvers<string>()
-  socket.on('message', (data: Buffer, isBinary) => {
-    if (isBinary) return
-    if (data.toString() !== 'cancel') return answer.resolve(data.toString())
-    isCancelled = interrupts.size === 0
-    cancel()
-  })
-  // A closed socket counts as a single Ctrl-C, which ends the command and lets its job continue.
-  void closed.then(interrupt)
-  const given = Object.entries(INHERITED).map(([option, name]) => [
-    name,
-    session.text(option) ?? session.io.env[name],
-  ])
-  return {
-    ...session.io,
-    out: (text) => report({ kind: 'out', text }),
-    err: (text) =>
-      report(
-        text.endsWith(PROMPT)
-          ? { kind: 'question', text: text.slice(0, -PROMPT.length) }
-          : { kind: 'err', text },
-      ),
-    readAll: () => Promise.resolve(new Uint8Array()),
-    readLine() {
-      answer = Promise.withResolvers()
-      return Promise.race([answer.promise, closed.then(() => 'no')])
-    },
-    stdinTty: true,
-    stdoutTty: true,
-    stderrTty: true,
-    columns: 200,
-    env: { ...session.io.env, ...(Object.fromEntries(given) as Io['env']), NO_COLOR: '1' },
-    onInterrupt(run) {
-      interrupts.add(run)
-      if (socket.readyState === socket.CLOSED) queueMicrotask(run)
-      // Cancel was pressed before the command had started its job, so it is delivered here.
-      else if (isCancelled) queueMicrotask(cancel)
-      isCancelled = false
-      return () => interrupts.delete(run)
-    },
-    terminal: () => terminalOf(socket, closed),
-    stopped: () => closed,
+  constructor(session: Session) {
+    this.#session = session
+  }
+
+  get taskIds(): number[] {
+    return [...this.#runs].filter(([, run]) => run.isTask).map(([id]) => id)
+  }
+
+  /** Starts the run that `request` describes, or connects the socket to the task with that `id`. */
+  serve(socket: WebSocket, query: URLSearchParams): void {
+    socket.on('error', () => {})
+    const known = this.#runs.get(Number(query.get('id')))
+    if (known?.isTask === true) return known.watch(socket)
+    const request = parseRunRequest(query.get('request') ?? '')
+    if (request === undefined) return socket.close(1008, 'The console has no such command.')
+    if ([...this.#runs.values()].filter((run) => !run.hasEnded).length >= RUNNING_MAX)
+      return socket.close(1013, `${RUNNING_MAX} commands are running. Try again when one has ended.`)
+    const run = new Run(this.#session, ++this.#lastId, request)
+    this.#runs.set(this.#lastId, run)
+    void run.start(socket).then(() => this.#forgetOld())
+  }
+
+  hangUp(): void {
+    for (const run of this.#runs.values()) run.hangUp()
+  }
+
+  #forgetOld(): void {
+    const ended = [...this.#runs].filter(([, run]) => run.hasEnded)
+    const kept = ended.filter(([, run]) => run.isTask).slice(-ENDED_MAX)
+    for (const entry of ended) if (!kept.includes(entry)) this.#runs.delete(entry[0])
   }
 }
-
-const terminalOf = (socket: WebSocket, closed: Promise<string>): Terminal => ({
-  isTty: true,
-  onInput: (handler) => void socket.on('message', (data: Buffer, isBinary) => isBinary && handler(data)),
-  onEnd: () => {},
-  pause: () => socket.pause(),
-  resume: () => socket.resume(),
-  write: (bytes, written) => socket.send(Uint8Array.from(bytes), () => written()),
-  onSignal: (handler) => void closed.then(handler),
-  close: () => socket.resume(),
-})

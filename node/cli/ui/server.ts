@@ -1,57 +1,47 @@
 /**
- * `godwit ui`: serves the status page with actions on loopback. It sends the same requests as any command, so roles,
- * signatures and the audit apply, and the peer needs no code for this page.
- *
- *   /      the page        /lib/…  noVNC and xterm.js
- *   /live  its data        /run    a WebSocket for each command (runs.ts)
+ * `godwit ui`: serves the web console on loopback. It sends the same requests as any command, so roles, signatures and
+ * the audit apply, and the peer needs no code for the console. Every request passes the gate, and then goes to routes.ts,
+ * or as a WebSocket to runs.ts.
  */
 import { once } from 'node:events'
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
+import { createServer, type RequestListener, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { getRequestListener } from '@hono/node-server'
-import { Hono } from 'hono'
+import type { Hono } from 'hono'
 import { WebSocketServer } from 'ws'
-import { describeFailure, failureOf } from '../../../protocols/errors.ts'
-import { failed, ok } from '../../../protocols/outcome.ts'
 import { HEADERS } from '../../endpoints/status/headers.ts'
-import type { Ask } from '../../endpoints/status/page-data.ts'
-import { servePage } from '../../endpoints/status/page-routes.ts'
-import type { Method } from '../../rpc/operations.ts'
 import { INTERRUPTED, usage } from '../failures.ts'
 import { untilInterrupted } from '../guest/visit.ts'
 import type { Session } from '../session.ts'
 import { Gate } from './gate.ts'
-import { libraryFile } from './libraries.ts'
 import { openBrowser } from './opener.ts'
-import { runOrder } from './runs.ts'
-import { uiHtml } from './ui-html.ts'
+import { routesOf } from './routes.ts'
+import { Runs } from './runs.ts'
 
-/** The most concurrent commands. Each takes one of the 64 connections of the peer's control socket. */
-const RUNS_MAX = 24
-/** The size limit of a WebSocket message. The longest message that the page sends is pasted text. */
+/** The most open WebSockets. Each open page has one for each running command. */
+const SOCKETS_MAX = 256
+/** The size limit of a WebSocket message, which holds pasted text or a frame of an upload. */
 const MESSAGE_BYTES_MAX = 1024 ** 2
-
-/** The Content Security Policy. xterm.js writes inline style elements, and noVNC draws cursors and tiles from data URLs. */
-const POLICY = { script: "'self'", style: "'unsafe-inline'", image: 'data: blob:' }
+/** The size limit of a request's address and headers. The address of a run holds its values, such as SSH keys. */
+const HEADER_BYTES_MAX = 128 * 1024
 
 export async function serveUi(session: Session): Promise<number> {
   // This request makes the command fail if the peer does not answer, instead of serving an empty page.
   await session.get('status')
   const gate = new Gate()
+  const runs = new Runs(session)
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MESSAGE_BYTES_MAX })
-  const server = createServer(pages(session, gate))
+  const server = createServer({ maxHeaderSize: HEADER_BYTES_MAX }, behindGate(gate, routesOf(session, runs)))
   server.on('upgrade', (request, socket, head) => {
     socket.on('error', () => {})
     const verdict = gate.check(request)
-    const [, order] = (verdict.kind === 'open' && /^\/run\?(.*)$/.exec(verdict.url)) || []
-    if (order === undefined || sockets.clients.size >= RUNS_MAX)
+    const [, query] = (verdict.kind === 'open' && /^\/run\?(.*)$/.exec(verdict.url)) || []
+    if (query === undefined || sockets.clients.size >= SOCKETS_MAX)
       socket.end(
-        `HTTP/1.1 ${order === undefined ? '403 Forbidden' : '503 Busy'}\r\nconnection: close\r\n\r\n`,
+        `HTTP/1.1 ${query === undefined ? '403 Forbidden' : '503 Busy'}\r\nconnection: close\r\n\r\n`,
       )
     else
-      sockets.handleUpgrade(request, socket, head, (opened) => {
-        void runOrder(session, opened, Object.fromEntries(new URLSearchParams(order)))
-      })
+      sockets.handleUpgrade(request, socket, head, (opened) => runs.serve(opened, new URLSearchParams(query)))
   })
   const address = `http://127.0.0.1:${await listen(server, session.count('port') ?? 0)}/?secret=${gate.secret}`
   session.io.out(`${address}\n`)
@@ -59,20 +49,13 @@ export async function serveUi(session: Session): Promise<number> {
   using _ = session.values['open'] === false ? undefined : openBrowser(session.io, address)
   const interrupted = untilInterrupted(session)
   await Promise.race([interrupted, session.io.outputClosed?.() ?? interrupted])
+  runs.hangUp()
   for (const socket of sockets.clients) socket.terminate()
   server.close().closeAllConnections()
   return INTERRUPTED
 }
 
-function pages(session: Session, gate: Gate): (request: IncomingMessage, response: ServerResponse) => void {
-  const ask: Ask = (method, params) =>
-    session.get(method as Method, params).then(ok, (error: unknown) => failed(failureOf(error)))
-  const app = new Hono()
-  servePage(app, ask, (c, failure) => c.text(describeFailure(failure), 503), { html: uiHtml, ...POLICY })
-  app.get('/lib/*', async (c) => {
-    const text = await libraryFile(c.req.path.slice('/lib/'.length))
-    return text === undefined ? c.notFound() : c.body(text, 200, { 'content-type': 'text/javascript' })
-  })
+function behindGate(gate: Gate, app: Hono): RequestListener {
   const handle = getRequestListener(app.fetch, { overrideGlobalObjects: false })
   return (request, response) => {
     response.setHeaders(new Map(Object.entries({ ...HEADERS, 'referrer-policy': 'no-referrer' })))

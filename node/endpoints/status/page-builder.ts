@@ -61,15 +61,12 @@ function stripTypes(text: string): string {
   }
 }
 
-/**
- * Returns the HTML of a page with its script and styles inlined.
- * @param styles Additional CSS files.
- */
-export const buildPage = (script: string, styles: readonly string[] = []): string =>
+/** Returns the HTML of a page with its script and styles inlined. */
+export const buildPage = (script: string): string =>
   read('frame.html')
     .replace(
       '<style></style>',
-      () => `<style>\n${['../look.css', 'page.css', ...styles].map(read).join('')}</style>`,
+      () => `<style>\n${['../colours.css', '../look.css', 'page.css'].map(read).join('')}</style>`,
     )
     .replace(
       '<script></script>',

@@ -9,7 +9,7 @@ import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { copyFaultOf, describeCopy } from '../../vm/copy-advice.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 
-const pick = <T, K extends keyof T>(item: T, ...keys: K[]): Pick<T, K> =>
+export const pick = <T, K extends keyof T>(item: T, ...keys: K[]): Pick<T, K> =>
   Object.fromEntries(keys.map((key) => [key, item[key]])) as Pick<T, K>
 
 const digits = <T extends number | null>(value: T, count: number) =>

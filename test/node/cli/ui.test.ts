@@ -1,10 +1,15 @@
-/** The server of `godwit ui`, without a browser. test/drills/first-minutes.test.ts has Chromium. */
-import { once } from 'node:events'
+/** The server of `godwit ui`, without a browser. test/drills/ui.test.ts has Chromium. */
+import { EventEmitter, once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
 import test, { type ExecutionContext } from 'ava'
 import { WebSocket } from 'ws'
 import { COMMANDS } from '../../../node/cli/commands.ts'
-import { ACTIONS, type Action, type Order, type Report } from '../../../node/cli/ui/page/actions.ts'
+import { longOf } from '../../../node/cli/command.ts'
+import { FORMS } from '../../../node/cli/ui/forms.ts'
+import { READS } from '../../../node/cli/ui/model/actions.ts'
+import type { RunState } from '../../../node/cli/ui/model/messages.ts'
+import { uploadFrom } from '../../../node/cli/ui/upload.ts'
+import { OPERATIONS } from '../../../node/rpc/operations.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { fakeIo, jobView, served, type } from './support.ts'
 
@@ -25,28 +30,33 @@ async function open(t: ExecutionContext, replies: object = { 'job.show': { ...jo
   }
   const { location: path = '', 'set-cookie': [setCookie = ''] = [] } = (await ask(first.href)).headers
   const own = { cookie: setCookie.split(';')[0] ?? '', origin: first.origin }
-  const run = (order: Order, headers: Record<string, string> = own, answer = 'no') =>
-    new Promise<Report[]>((resolve, reject) => {
-      const socket = new WebSocket(`ws://${first.host}${path}run?${new URLSearchParams(order).toString()}`, {
+  /** Resolves with the last state. The answer `leave` closes the socket at a question, as a reload does. */
+  const connect = (query: Record<string, string>, headers: Record<string, string> = own, answer = 'no') =>
+    new Promise<RunState | undefined>((resolve, reject) => {
+      const socket = new WebSocket(`ws://${first.host}${path}run?${new URLSearchParams(query).toString()}`, {
         headers,
       })
-      const reports: Report[] = []
+      let state: RunState | undefined
       if (answer === 'cancel') socket.on('open', () => socket.send(answer))
-      socket.on('error', reject).on('close', () => resolve(reports))
+      socket.on('error', reject).on('close', () => resolve(state))
       socket.on('message', (data: Buffer) => {
-        reports.push(JSON.parse(data.toString()) as Report)
-        if (reports.at(-1)?.kind === 'question') socket.send(answer)
+        state = JSON.parse(data.toString()) as RunState
+        if (state.question === '') return
+        if (answer === 'leave') socket.close()
+        else socket.send(answer)
       })
     })
+  const run = (command: string, values: object, headers?: Record<string, string>, answer?: string) =>
+    connect({ request: JSON.stringify({ purpose: 'task', orders: [{ command, values }] }) }, headers, answer)
   const changes = (method: string) => peer.peer.asked.filter((each) => each.method === method)
-  return { ask, changes, first, own, path, run, setCookie }
+  return { ask, changes, connect, first, own, path, run, setCookie }
 }
 
 test('the secret works once, and every later request needs the cookie, the host and the origin', async (t) => {
   const { ask, changes, first, own, path, run, setCookie } = await open(t)
   t.regex(setCookie, new RegExp(`; Path=${path}; HttpOnly`))
   const page = await ask(path, own)
-  t.regex(page.text, /Create a VM/)
+  t.regex((await ask(`${path}console.js`, own)).text, /Create a VM/)
   t.regex(String(page.headers['content-security-policy']), /default-src 'none'.*frame-ancestors 'none'/)
   t.regex((await ask(first.href)).text, /This address was used/)
   const others = [
@@ -56,11 +66,11 @@ test('the secret works once, and every later request needs the cookie, the host 
     { ...own, host: 'rebound.example' },
   ]
   for (const headers of others) {
-    for (const file of ['', 'live', 'lib/xterm/lib/xterm.mjs'])
+    for (const file of ['', 'live', 'setup', 'read/image.list', 'lib/xterm/lib/xterm.mjs'])
       t.is((await ask(path + file, headers)).status, 403)
-    await t.throwsAsync(run({ action: 'start', subject: 'web' }, headers), { message: /403/ })
+    await t.throwsAsync(run('vm start', { vm: 'web' }, headers), { message: /403/ })
   }
-  await t.throwsAsync(run({ action: 'start', subject: 'web' }, { cookie: own.cookie }), { message: /403/ })
+  await t.throwsAsync(run('vm start', { vm: 'web' }, { cookie: own.cookie }), { message: /403/ })
   for (const other of ['/', '/?secret=', '/?secret=guess', '/live']) t.is((await ask(other, own)).status, 403)
   t.deepEqual(changes('vm.start'), [])
   for (const [file, status] of [
@@ -72,27 +82,75 @@ test('the secret works once, and every later request needs the cookie, the host 
 })
 
 test('an order runs the command of its row, and no other', async (t) => {
-  const { changes, run } = await open(t)
-  t.like((await run({ action: 'kill', subject: 'hill/web; reboot' })).at(-1), { kind: 'exit', code: 0 })
+  const { changes, connect, run } = await open(t)
+  t.like(await run('vm stop', { vm: 'hill/web; reboot', kill: true }), { exit: 0 })
   t.like(changes('vm.stop'), [{ params: { name: 'hill/web; reboot', kill: true } }])
-  for (const order of [
-    { action: 'constructor' },
-    { action: 'start', subject: '--force' },
-    { action: 'create', name: 'a', image: ' -f' },
-  ])
-    t.like((await run(order)).at(-1), { kind: 'exit', code: 2 })
-  t.deepEqual([changes('vm.start'), changes('vm.create')], [[], []])
+  for (const command of ['constructor', 'vm export']) t.is(await run(command, { vm: 'web' }), undefined)
+  for (const values of [{ vm: ['web', ' --force'] }, { vm: 'web', force: true }, {}])
+    t.like(await run('vm start', values), { exit: 2 })
+  const orders = [
+    { command: 'vm set', values: { vm: 'web', cpus: 'two' } },
+    { command: 'vm start', values: { vm: 'web' } },
+  ]
+  t.like(await connect({ request: JSON.stringify({ purpose: 'task', orders }) }), { exit: 2 })
+  t.deepEqual(changes('vm.start'), [])
 })
 
-test('a command asks the page as it would a terminal', async (t) => {
-  const { changes, own, run } = await open(t)
-  const order = { action: 'revert', subject: 'harbour/web', snapshot: 'noon' }
-  t.regex(
-    JSON.stringify(await run(order)),
-    /"question","text":"End the guest of harbour\/web.*nothing was changed/,
+test('no field names a file or a variable of this machine, and no read changes anything', async (t) => {
+  const { ask, changes, own, path, run } = await open(t, { 'backup.places': { places: ['/mnt/nas'] } })
+  const file = import.meta.filename
+  const refuses = async (command: string, values: object): Promise<boolean> =>
+    t.regex(
+      (await run(command, values))?.text ?? '',
+      /^godwit: (the console|\S+: write )/,
+      JSON.stringify([command, values]),
+    )
+  const tried: string[] = []
+  for (const [command, { fields }] of Object.entries(FORMS)) {
+    const { arguments: words = [], options = [] } = COMMANDS.find(({ name }) => name === command) ?? {}
+    const paths = [...words, ...options.map((row) => ({ ...row, name: longOf(row).slice(2) }))].filter(
+      (row) => row.file,
+    )
+    const required = Object.fromEntries(
+      fields.filter(({ isRequired }) => isRequired).map(({ name }) => [name, 'ls']),
+    )
+    for (const { name } of fields.filter((field) => paths.some((row) => row.name === field.name))) {
+      tried.push(name)
+      await refuses(command, { ...required, [name]: file })
+    }
+  }
+  t.deepEqual(new Set(tried), new Set(['ssh-key', 'from', 'to', 'place', 'path']))
+  for (const source of [
+    'disk.raw',
+    `file://${file}`,
+    'rootfs:a.tar',
+    'docker-archive:a.tar',
+    'nbd://127.0.0.1',
+  ])
+    await refuses('image import', { name: 'a', path: source })
+  await refuses('run', { name: 'a', image: 'nginx', env: 'HOME' })
+  await refuses('vm files', { vm: 'web', action: 'get' })
+  await run('vm create', { name: 'a', disk: '1GiB', cdrom: file, start: false })
+  await run('vm set', { vm: 'web', cdrom: file })
+  t.regex((await ask(`${path}read/backup.list?params={"path":"/etc"}`, own)).text, /only repositories/)
+  t.deepEqual(['image.import', 'backup.open', 'backup.list'].flatMap(changes), [])
+  t.is((await ask(`${path}read/vm.stop`, own)).status, 404)
+  t.deepEqual(
+    READS.filter((method) => OPERATIONS[method].changes),
+    [],
   )
+})
+
+test('a command asks the page as it would a terminal, and asks again after a reload', async (t) => {
+  const { ask, changes, connect, own, path, run } = await open(t)
+  const values = { vm: 'harbour/web', point: 'noon' }
+  t.regex((await run('vm restore', values))?.text ?? '', /nothing was changed/)
+  t.regex((await run('vm restore', values, own, 'leave'))?.question ?? '', /^End the guest of harbour\/web/)
   t.is(changes('vm.restore').length, 0)
-  await run(order, own, 'yes')
+  t.like(JSON.parse((await ask(`${path}setup`, own)).text), {
+    value: { taskIds: [1, 2], rights: { role: 'admin' } },
+  })
+  t.like(await connect({ id: '2' }, own, 'yes'), { exit: 0 })
   t.is(changes('vm.restore').length, 1)
 })
 
@@ -102,24 +160,18 @@ test('Cancel counts when it is pressed before the command has its job', async (t
     'job.cancel': () => ((state = 'cancelled'), ok(jobView)),
     'job.show': () => ok({ ...jobView, state }),
   })
-  const reports = await run({ action: 'move', subject: 'web', to: 'hill' }, own, 'cancel')
-  t.like(reports.at(-1), { kind: 'exit', code: 130 }, JSON.stringify(reports))
+  t.like(await run('vm move', { vm: 'web', to: 'hill' }, own, 'cancel'), { exit: 130 })
   t.is(changes('job.cancel').length, 1)
 })
 
-test('each action is a command, with flags that it has', (t) => {
-  for (const { fields = [], line } of Object.values<Action>(ACTIONS)) {
-    const command = COMMANDS.find(({ name }) => `${line} `.startsWith(`${name} `))
-    const flags = [
-      ...(line.match(/--\S+/g) ?? []),
-      ...fields.flatMap(({ isWord, name }) => (isWord ? [] : `--${name}`)),
-    ]
-    const known = command?.options?.flatMap((option) => option.flags.split(/[ ,]+/)) ?? []
-    t.truthy(command, line)
-    t.deepEqual(
-      flags.filter((flag) => !known.includes(flag)),
-      [],
-      line,
-    )
+test('an upload fails unless it has exactly the announced size', async (t) => {
+  const upload = async (bytes: number): Promise<string> => {
+    const socket = new EventEmitter()
+    const { parts } = uploadFrom(socket as WebSocket, bytes, () => {})
+    for (const frame of ['ab', 'cancel', 'cd']) socket.emit('message', Buffer.from(frame), frame !== 'cancel')
+    socket.emit('close')
+    return (await Array.fromAsync(parts)).join('')
   }
+  t.is(await upload(4), 'abcd')
+  for (const bytes of [3, 5]) await t.throwsAsync(upload(bytes), { message: /had 4 bytes/ })
 })

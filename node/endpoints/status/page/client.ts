@@ -14,14 +14,12 @@ import { SILENT_MS } from './verdict.ts'
 const RETRY_MS = 5_000
 
 /** The page's base URL. A proxy may serve the page under any path, with or without a trailing slash. */
-export const ROOT = `${location.origin}${location.pathname}${location.pathname.endsWith('/') ? '' : '/'}`
+const ROOT = `${location.origin}${location.pathname}${location.pathname.endsWith('/') ? '' : '/'}`
 
 let look: Look = FIRST_LOOK
 let state: State = {}
 let heardMs = performance.now()
 const drawn = new Map<string, string>()
-/** The callbacks that receive the page's data after each redraw. */
-export const watchers: ((data: PageData) => void)[] = []
 
 /** Opens the event stream that delivers all of the page's data, using the browser's credentials for the page. */
 function listen(): void {
@@ -40,7 +38,7 @@ function listen(): void {
   })
 }
 
-export function show(change: Partial<Look> = {}): void {
+function show(change: Partial<Look> = {}): void {
   look = { ...look, ...change }
   if (state['asOf'] === undefined) return
   const data = state as unknown as PageData
@@ -49,7 +47,6 @@ export function show(change: Partial<Look> = {}): void {
     drawn.set(id, markup)
     fill(byId(id), markup)
   }
-  for (const watcher of watchers) watcher(data)
   const isOld = look.silentMs > SILENT_MS
   document.documentElement.classList.toggle('silent', isOld)
   const problems = data.problems.length + Number(isOld)
@@ -58,7 +55,7 @@ export function show(change: Partial<Look> = {}): void {
     byId('vm-table').querySelector('.closed') === null ? 'Close all sites' : 'Open all sites'
 }
 
-export function fill(element: Element, markup: string): void {
+function fill(element: Element, markup: string): void {
   const range = document.createRange()
   range.selectNodeContents(element)
   update(element, range.createContextualFragment(markup))
@@ -103,7 +100,7 @@ function update(parent: Element, next: ParentNode): void {
   while (at !== null) at = drop(at)
 }
 
-export function byId(id: string): HTMLElement {
+function byId(id: string): HTMLElement {
   const found = document.getElementById(id)
   if (found === null) throw new Error(`the page has no ${id}`)
   return found

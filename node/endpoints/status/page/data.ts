@@ -72,8 +72,6 @@ export type Look = {
   readonly width: number
   /** The time since the last update from the peer. */
   readonly silentMs: number
-  /** Whether this is the page of `godwit ui`, where VMs and fleets have buttons. */
-  readonly hasActions?: boolean
 }
 
 export const FIRST_LOOK: Look = {

@@ -26,7 +26,7 @@ export const fleets = ({ fleets: all = [], fleetSites = [] }: PageData, look: Lo
     ),
   )
 
-function table(fleet: Fleet, sites: readonly FleetSite[], { hasActions, isStill, whole }: Look): Markup {
+function table(fleet: Fleet, sites: readonly FleetSite[], { isStill, whole }: Look): Markup {
   const { candidate, id, stable, state, total, updated, wave, waves, why } = fleet
   const alike = new Map<string, [FleetSite, ...FleetSite[]]>()
   for (const site of sites) {
@@ -37,9 +37,7 @@ function table(fleet: Fleet, sites: readonly FleetSite[], { hasActions, isStill,
   const rows = [...alike].sort(([a], [b]) => (a < b ? -1 : 1))
   const shown = rows.reduce((sum, [, all]) => sum + Math.min(most, all.length), 0)
   return html`<section data-key="${id}">
-    <h2>
-      Fleet ${hasActions ? html`<button type="button" data-fleet="${id}">${name(id)}</button>` : name(id)}
-    </h2>
+    <h2>Fleet ${name(id)}</h2>
     <p>
       ${bar(updated / (total || 1))}<b>${updated} of ${total}</b> sites run
       ${(candidate ?? stable) === null ? 'it' : `revision ${candidate ?? stable}`}${candidate !== null && `, wave ${wave} of ${waves}`}${why && html`; <span class="${toneOf(state)}">${why}</span>`}

@@ -57,7 +57,8 @@ const left = (job: Job): string => {
   return ms === undefined ? '' : `, ${span(ms)} left`
 }
 
-function amount(job: Job): string {
+/** Describes what a job is sending, such as `Sending disks 1.5 of 2.3 GiB at 38 Mbit/s.` */
+export function amount(job: Job): string {
   const { bytesPerSecond, kind, step } = job
   const { doneBytes, totalBytes } = shownOf(job)
   const what =

@@ -19,8 +19,8 @@ export const masthead = ({ asOf, peer, site }: PageData): Markup =>
   html`<span><b>Godwit</b> as ${name(peer)} at ${name(site)} sees it</span>
     <span>as of ${clock(asOf, true)}</span>`
 
-export function verdict(data: PageData, { hasActions = false, silentMs }: Look): Markup {
-  const problems = silentMs > SILENT_MS ? [silence(data, hasActions), ...data.problems] : data.problems
+export function verdict(data: PageData, { silentMs }: Look): Markup {
+  const problems = silentMs > SILENT_MS ? [silence(data), ...data.problems] : data.problems
   if (problems.length === 0) {
     const { asOf, lastTrouble: last } = data
     return html`<div class="verdict">
@@ -70,11 +70,11 @@ function item(problem: ProblemView, isFirst: boolean, nowMs: number): Markup {
  * Returns the problem that is shown while the peer sends no updates, so that a stale page does not say that all is
  * well.
  */
-const silence = ({ asOf, peer }: PageData, isOfUi: boolean): ProblemView => ({
+const silence = ({ asOf, peer }: PageData): ProblemView => ({
   level: 'act',
   kind: 'silent-peer',
   title: `${peer} does not answer this page`,
-  text: `What you see below is old. Either ${isOfUi ? 'godwit ui has ended, or ' : ''}${peer} is off, or the connection from here to it is down. The page keeps trying.`,
+  text: `What you see below is old. Either ${peer} is off, or the connection from here to it is down. The page keeps trying.`,
   since: asOf,
   due: null,
   on: peer,

@@ -180,9 +180,7 @@ const copyOf = ({ copy }: Vm): Markup | '' =>
 
 function row(data: PageData, look: Look, vm: Vm, isMore = false): Markup {
   const isFlat = look.sort !== 'site'
-  const title = look.hasActions
-    ? html`<button type="button" data-vm="${vm.id}">${name(vm.name)}</button>`
-    : name(vm.name)
+  const title = name(vm.name)
   const history = data.history
   const load = (of: 'cpu' | 'memory'): Markup | '' => {
     const last = newest(data, vm, of)

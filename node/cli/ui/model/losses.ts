@@ -1,0 +1,92 @@
+/** Says how a VM is protected, and what it would lose now. A fact that could not be read is called unknown, never absent. */
+import { many, span } from '../../../endpoints/status/page/phrases.ts'
+import type { Answer } from '../../../rpc/operations.ts'
+import { describeCopy, isInSync } from '../../../vm/copy-advice.ts'
+import type { Moment } from './timeline.ts'
+
+export type Protection = Pick<Answer<'vm.show'>, 'protect' | 'vm'> & {
+  readonly moments: readonly Moment[]
+  /** Whether all hosts that should have points of the VM have listed them. */
+  readonly knowsPoints: boolean
+  /** Whether all repositories that may have backups of the VM were read. */
+  readonly knowsBackups: boolean
+  readonly nowMs: number
+  /** Returns the site of a host that holds a point. */
+  readonly siteOf: (holder: string) => string | undefined
+}
+
+export type Layer = {
+  readonly name: string
+  readonly value: string
+  readonly detail: string
+  readonly tone: 'good' | 'warn' | 'soft'
+}
+
+export function layersOf(given: Protection): Layer[] {
+  const { knowsBackups, knowsPoints, moments, nowMs, protect = {}, vm } = given
+  const layer = (
+    name: string,
+    at: string | undefined,
+    isKnown: boolean,
+    detail: string,
+    fault?: string,
+  ): Layer => {
+    const absence = isKnown ? 'None' : 'Unknown'
+    const value = at === undefined ? absence : `${span(nowMs - Date.parse(at))} old`
+    if (fault !== undefined) return { name, value, detail: fault, tone: 'warn' }
+    return { name, value, detail, tone: at === undefined ? 'soft' : 'good' }
+  }
+  const faultOf = (kind: string) => (vm.unprotected?.kind === kind ? vm.unprotected.why : undefined)
+  const points = moments.filter(({ holders }) => holders.length > 0)
+  const snapshots = many(points.filter(({ snapshot }) => snapshot !== '').length, 'snapshot')
+  const backup = moments.findLast(({ places }) => places.length > 0)
+  const [rule] = protect.backups ?? []
+  const backupDetail = rule ? `every ${rule.every} to ${rule.to}` : 'no schedule; as this peer knows'
+  const replicaDetail = protect.replicas?.length ? `at ${protect.replicas.join(', ')}` : 'none is sent'
+  const historyDetail = protect.every ? `every ${protect.every}, and ${snapshots}` : snapshots
+  return [
+    standbyOf(given),
+    layer('Replica', replicatedAt(given), knowsPoints, replicaDetail, faultOf('late')),
+    layer('Backup', backup?.at, knowsBackups, backupDetail, vm.backupFault?.why),
+    layer('History', points.at(-1)?.at, knowsPoints, historyDetail, faultOf('paused')),
+  ]
+}
+
+function standbyOf({ vm }: Protection): Layer {
+  const name = 'Standby'
+  if (vm.copy === undefined) return { name, value: 'None', detail: 'no synchronous copy', tone: 'soft' }
+  const detail = describeCopy(vm.copy)
+  if (vm.stale) return { name, value: 'Unknown', detail: `last seen ${detail}`, tone: 'warn' }
+  if (!hasStandby(vm)) return { name, value: 'Not in sync', detail, tone: 'warn' }
+  if (vm.copy.state === 'armed')
+    return { name, value: 'In sync', detail: `${vm.copy.at} takes over`, tone: 'good' }
+  return { name, value: 'In sync', detail, tone: vm.copy.isAutomatic === true ? 'warn' : 'good' }
+}
+
+/** Says what the loss of the VM's host would cost, and what the loss of its site would cost. */
+export function lossesOf(given: Protection): { host: string; site: string } {
+  const { knowsBackups, knowsPoints, moments, nowMs, siteOf, vm } = given
+  const since = (at: string): string => `the last ${span(nowMs - Date.parse(at))} of writes`
+  const backup = moments.findLast(({ places }) => places.length > 0)
+  const loss = (survivor: string | undefined): string => {
+    if (survivor !== undefined) return since(survivor)
+    // A repository may be a folder on the very host that is lost, so a backup is no promise.
+    if (backup !== undefined) return `${since(backup.at)}, if the backup survives`
+    return knowsPoints && knowsBackups ? 'the whole VM' : 'an unknown amount'
+  }
+  const isOffSite = ({ holders }: Moment): boolean =>
+    holders.some((holder) => (siteOf(holder) ?? vm.site) !== vm.site)
+  return {
+    host: hasStandby(vm) ? 'no data' : loss(replicatedAt(given)),
+    site: loss(moments.findLast(isOffSite)?.at),
+  }
+}
+
+export const hasStandby = ({ copy, stale }: Protection['vm']): boolean => !stale && isInSync(copy)
+
+/** Returns the time of the newest point on another host. The VM's own report is read more often than the list of points. */
+function replicatedAt({ moments, vm }: Protection): string | undefined {
+  const isOther = (holder: string): boolean => holder !== vm.host && holder !== `${vm.site}/${vm.host}`
+  const listed = moments.findLast(({ holders }) => holders.some(isOther))?.at
+  return (vm.safeAt ?? '') > (listed ?? '') ? vm.safeAt : listed
+}

@@ -1,0 +1,117 @@
+/** The backup repositories of the console's peer, with the VMs that each has. A deleted VM is restored from here. */
+import { many, size } from '../../../../endpoints/status/page/phrases.ts'
+import { ActionButton } from '../parts/actions.tsx'
+import { ShellLines } from '../parts/command.tsx'
+import { ageOf, Card, Heading, Loaded, Notice } from '../parts/layout.tsx'
+import { Table } from '../parts/table.tsx'
+import { type Repository, useRepositories } from '../state/backups.ts'
+import { mayAsk, mesh } from '../state/mesh.ts'
+import { href } from '../state/route.ts'
+
+export function BackupsPage() {
+  const reading = useRepositories()
+  return (
+    <>
+      <Heading title="Backups" above={`The repositories that ${mesh().peer} uses`} />
+      {mayAsk('backup.list') ? (
+        <>
+          <Loaded reading={reading}>
+            {(all) => all.map((repository) => <RepositoryCard key={repository.place} {...repository} />)}
+          </Loaded>
+          <Card title="Add a repository">
+            <div class="pad stack">
+              <FirstBackup vm="VM" />
+            </div>
+          </Card>
+        </>
+      ) : (
+        <Notice tone="soft">Only an operator of the whole mesh may read backup repositories.</Notice>
+      )}
+    </>
+  )
+}
+
+export const FirstBackup = ({ vm }: { vm: string }) => (
+  <>
+    <p class="soft">
+      Make the first backup into a new folder or bucket from a terminal, because the console takes no paths.
+      The command prints the key of the repository. Afterwards you can choose that repository here.
+    </p>
+    <ShellLines lines={[['godwit', 'vm', 'backup', vm, '--to', '/mnt/nas/godwit']]} />
+  </>
+)
+
+function RepositoryCard({ backups, error, place, unreadable }: Repository) {
+  const existing = new Set(mesh().vms.map(({ id }) => id))
+  const rows = [...Map.groupBy(backups, ({ vm }) => vm).values()].flatMap((all) =>
+    all.slice(-1).map((newest) => ({
+      ...newest,
+      count: all.length,
+      subject: [newest.site, newest.name].filter(Boolean).join('/'),
+    })),
+  )
+  return (
+    <Card
+      title={place}
+      aside={
+        <ActionButton label="Verify" subject={place} command="backup verify" values={{ place }} keepsOutput />
+      }
+    >
+      {unreadable.length > 0 && (
+        <Notice tone="bad">{many(unreadable.length, 'backup is', 'backups are')} damaged.</Notice>
+      )}
+      {error !== undefined ? (
+        <Notice tone="warn">This repository cannot be read now: {error}</Notice>
+      ) : (
+        <Table
+          rows={rows}
+          keyOf={({ vm }) => vm}
+          empty="This repository has no backup."
+          columns={[
+            {
+              title: 'VM',
+              sortBy: ({ subject }) => subject,
+              cell: ({ subject, vm }) =>
+                existing.has(vm) ? (
+                  <a href={href('vm', vm, 'protection')}>
+                    <b>{subject}</b>
+                  </a>
+                ) : (
+                  <>
+                    <b>{subject}</b> <small>not listed in the mesh</small>
+                  </>
+                ),
+            },
+            { title: 'Newest', sortBy: ({ at }) => at, cell: ({ at }) => `${ageOf(at)} old` },
+            { title: 'Backups', kind: 'wide', cell: ({ count }) => count },
+            { title: 'Disks', kind: 'wide', cell: ({ bytes }) => size(bytes) },
+            { title: 'Added by the newest', kind: 'wide', cell: ({ addedBytes }) => size(addedBytes) },
+            {
+              title: 'Actions',
+              kind: 'controls',
+              cell: ({ subject, vm }) => (
+                <>
+                  <ActionButton
+                    label="Test"
+                    subject={subject}
+                    command="backup drill"
+                    values={{ place, vm }}
+                    keepsOutput
+                  />
+                  <ActionButton
+                    label="Restore"
+                    subject={subject}
+                    command="backup restore"
+                    values={{ place, vm }}
+                    fields="at as"
+                    isDangerous
+                  />
+                </>
+              ),
+            },
+          ]}
+        />
+      )}
+    </Card>
+  )
+}

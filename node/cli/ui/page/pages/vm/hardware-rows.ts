@@ -1,0 +1,197 @@
+/** Describes a VM's hardware and options row by row, each with the flags of `vm set` that change it. */
+import { size } from '../../../../../endpoints/status/page/phrases.ts'
+import type { Answer } from '../../../../../rpc/operations.ts'
+import { forwardsOf, nicText, sideEffects, withNicAt } from '../../../model/nics.ts'
+import { textsOf, type Value, type Values } from '../../../model/orders.ts'
+import type { Offer } from '../../parts/actions.tsx'
+import { MIB } from '../../parts/layout.tsx'
+import { NicPicks } from '../../parts/nic-picks.tsx'
+
+export type Shown = Answer<'vm.show'>
+
+/** An offer of `vm set`. With `isHot`, a running guest can get the change at once. */
+export type Change = Partial<Offer> & { readonly label: string; readonly isHot?: boolean }
+export type Row = { readonly part: string; readonly text: string; readonly changes: readonly Change[] }
+
+const edit = (current: Values, more: Partial<Change> = {}): Change => ({
+  label: 'Edit',
+  current,
+  fields: Object.keys(current).join(' '),
+  ...more,
+})
+const removal = (values: Values, label = 'Remove'): Change => ({ label, values, isDangerous: true })
+const exactSize = (mib: number): string => (mib % 1_024 === 0 ? `${mib / 1_024}GiB` : `${mib}MiB`)
+export const isQemu = ({ spec }: Shown): boolean => (spec.runtime ?? 'qemu') === 'qemu'
+
+/** Edits a list that its flag replaces, and that the value `none` empties. */
+const listEdit = (name: string, texts: readonly string[], none: Value = 'none'): Change =>
+  edit(
+    { [name]: texts },
+    {
+      complete: (values) =>
+        name in values && textsOf(values[name]).length === 0 ? { ...values, [name]: none } : values,
+    },
+  )
+
+export function hardwareOf(shown: Shown): Row[] {
+  const { cpus, memoryMiB, nics } = shown.spec
+  const { runsWith = shown.spec } = shown.vm
+  const pending = (now: string, next: string): string =>
+    now === next ? now : `${now}; ${next} at the next start`
+  return [
+    {
+      part: 'CPUs',
+      text: pending(`${runsWith.cpus}`, `${cpus}`),
+      changes: [edit({ cpus: `${cpus}` }, { isHot: true })],
+    },
+    {
+      part: 'Memory',
+      text: pending(size(runsWith.memoryMiB * MIB), size(memoryMiB * MIB)),
+      changes: [edit({ memory: exactSize(memoryMiB) }, { isHot: true })],
+    },
+    ...disksOf(shown),
+    ...nics.map((nic, at) => ({
+      part: `Card ${at}`,
+      text: nicText(nic).replace(/^user/, 'behind its host').replaceAll('=', ' ').replaceAll(',', ', '),
+      changes: [
+        edit({ nic: nicText(nic) }, cardFields(shown, at)),
+        { ...removal(withNicAt(nics, at, [])), about: sideEffects(nics, at) },
+      ],
+    })),
+  ]
+}
+
+const cardFields = ({ spec: { nics } }: Shown, at: number): Partial<Change> => ({
+  fields: 'nic:1',
+  picks: NicPicks,
+  about: sideEffects(nics),
+  complete: (values) =>
+    textsOf(values['nic']).length === 0
+      ? values
+      : { ...values, ...withNicAt(nics, at, textsOf(values['nic'])) },
+})
+
+function disksOf({ diskSizesMiB = [], spec: { disks } }: Shown): Row[] {
+  const firstDrive = disks.findIndex(({ media }) => media === 'cdrom')
+  return disks.map(({ ejected, image = '', media, mount, sizeMiB, slot: given, volume }, at) => {
+    const slot = `${given ?? at}`
+    const source = image.replace(/^([0-9a-f]{12})[0-9a-f]{52}$/, '$1')
+    if (media === 'cdrom') {
+      const change = { label: 'Change the disc', fields: 'cdrom', isHot: true }
+      const changes = [
+        ...(at === firstDrive ? [change] : []),
+        ejected ? removal({ 'remove-disk': slot }) : { label: 'Eject', values: { eject: true } },
+      ]
+      return { part: 'CD-ROM', text: ejected ? 'empty' : source, changes }
+    }
+    const mib = diskSizesMiB[at] ?? sizeMiB
+    const grow: Change = {
+      label: 'Grow',
+      about: 'Give the new size, such as 40GiB, or what to add, such as +10GiB.',
+      fields: 'disk-size:1',
+      isHot: true,
+      complete: (values) => ({
+        ...values,
+        'disk-size': textsOf(values['disk-size']).map((text) => `${volume ?? slot}=${text}`),
+      }),
+    }
+    const text = [mib && size(mib * MIB), volume ?? (source && `from ${source}`), mount && `at ${mount}`]
+      .filter(Boolean)
+      .join(' ')
+    if (volume !== undefined)
+      return { part: 'Volume', text, changes: [grow, removal({ 'remove-volume': volume }, 'Detach')] }
+    return {
+      part: `Disk ${slot}`,
+      text,
+      changes: at === 0 ? [grow] : [grow, removal({ 'remove-disk': slot })],
+    }
+  })
+}
+
+export function additionsTo(shown: Shown): Change[] {
+  const hasDrive = shown.spec.disks.some(({ media }) => media === 'cdrom')
+  return [
+    ...(isQemu(shown)
+      ? [{ label: 'Add a disk', fields: 'add-disk:1', values: { 'add-disk': '20GiB' }, isHot: true }]
+      : []),
+    { label: 'Add a volume', fields: 'volume:1', isHot: true },
+    {
+      label: 'Add a network card',
+      values: { nic: 'user' },
+      isHot: true,
+      ...cardFields(shown, shown.spec.nics.length),
+    },
+    ...(isQemu(shown) && !hasDrive ? [{ label: 'Add a CD-ROM drive', fields: 'cdrom' }] : []),
+  ]
+}
+
+export function optionsOf(shown: Shown): Row[] {
+  const {
+    autostart,
+    devices = [],
+    health,
+    nics,
+    placement,
+    policy,
+    pool = 'default',
+    services = [],
+    tags = [],
+  } = shown.spec
+  const row = (part: string, texts: readonly string[], change: Change): Row => ({
+    part,
+    text: texts.join(', ') || 'none',
+    changes: [change],
+  })
+  const { checks = [] } = health ?? {}
+  const { require = [] } = placement ?? {}
+  const names = (part: string, flag: string, texts: readonly string[]): Row =>
+    row(part, texts, listEdit(flag, texts, false))
+  return [
+    row('Forwarded ports', forwardsOf(nics), listEdit('forward', forwardsOf(nics))),
+    row('Starts with its host', [autostart ? 'yes' : 'no'], edit({ autostart })),
+    ...(isQemu(shown) ? qemuOptions(shown) : containerOptions(shown)),
+    row('Health checks', checks, listEdit('health', checks)),
+    row('Its host must meet', require, listEdit('require', require)),
+    row('Moves', [policy === 'pinned' ? 'refused' : 'allowed'], edit({ policy })),
+    row('Pool', [pool], edit({ pool })),
+    names('USB and PCI devices', 'device', devices),
+    names('Network tags', 'tag', tags),
+    names('Services', 'service', services),
+  ]
+}
+
+function qemuOptions({ spec }: Shown): Row[] {
+  const {
+    boot = 'disk',
+    cpuModel,
+    firmware,
+    os = 'other',
+    secureBoot = false,
+    tpm = false,
+    watchdog = false,
+  } = spec
+  const extras = [firmware.toUpperCase(), secureBoot && 'Secure Boot', tpm && 'TPM', watchdog && 'watchdog']
+  return [
+    { part: 'Boots first from', text: boot, changes: [edit({ boot })] },
+    {
+      part: 'Firmware',
+      text: extras.filter(Boolean).join(', '),
+      changes: [edit({ 'secure-boot': secureBoot, tpm, watchdog })],
+    },
+    { part: 'CPU model', text: cpuModel, changes: [edit({ 'cpu-model': cpuModel })] },
+    {
+      part: 'Operating system',
+      text: os === 'windows' ? 'Windows' : 'Linux or other',
+      changes: [edit({ os })],
+    },
+  ]
+}
+
+function containerOptions({ spec: { container, disks, runtime } }: Shown): Row[] {
+  if (runtime !== 'container') return []
+  const names = Object.keys(container?.env ?? {}).join(', ')
+  return [
+    { part: 'Image', text: disks[0]?.image ?? '', changes: [{ label: 'Update', fields: 'image' }] },
+    { part: 'Variables', text: names || 'none', changes: [{ label: 'Edit', fields: 'env unset-env' }] },
+  ]
+}

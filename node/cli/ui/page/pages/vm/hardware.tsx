@@ -1,0 +1,73 @@
+/** The tab in which a VM's hardware and options are changed. */
+import { Plus } from 'lucide-preact'
+import { ActionButton, ActionMenu, type Offer } from '../../parts/actions.tsx'
+import { Card, Notice } from '../../parts/layout.tsx'
+import { forVms } from '../../parts/offers.tsx'
+import { Table } from '../../parts/table.tsx'
+import { placeOf, type Vm } from '../../state/mesh.ts'
+import { useRead } from '../../state/reads.ts'
+import {
+  additionsTo,
+  type Change,
+  hardwareOf,
+  isQemu,
+  optionsOf,
+  type Row,
+  type Shown,
+} from './hardware-rows.ts'
+
+export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
+  const waiting = useRead('vm.addresses', { name: vm.id }).value?.atNextStart ?? []
+  const offerOf = ({ fields = '', isHot = false, values, ...change }: Change, part?: string): Offer => {
+    const now = isHot && isQemu(shown) && vm.state === 'running'
+    return {
+      about: '',
+      ...change,
+      command: 'vm set',
+      subject: part === undefined ? placeOf(vm) : `${part} (${placeOf(vm)})`,
+      fields: now ? `${fields} now` : fields,
+      values: { vm: placeOf(vm), now, ...values },
+    }
+  }
+  const tableOf = (rows: readonly Row[], title: string) => (
+    <Table
+      rows={rows}
+      keyOf={(row) => rows.indexOf(row)}
+      empty=""
+      columns={[
+        { title, cell: ({ part }) => <span class="soft">{part}</span> },
+        { title: 'Now', cell: ({ text }) => text },
+        {
+          title: 'Actions',
+          kind: 'controls',
+          cell: ({ changes, part }) =>
+            changes.map((change) => <ActionButton key={change.label} {...offerOf(change, part)} />),
+        },
+      ]}
+    />
+  )
+  return (
+    <>
+      {waiting.length > 0 && (
+        <Notice tone="sea" action={<ActionButton label="Restart" command="vm restart" {...forVms([vm])} />}>
+          The guest gets these changes at its next start: {waiting.join(', ').replace('MiB', '')}.
+        </Notice>
+      )}
+      <div class="two halves">
+        <Card
+          title="Hardware"
+          aside={
+            <ActionMenu
+              label="Add"
+              icon={Plus}
+              offers={additionsTo(shown).map((change) => offerOf(change))}
+            />
+          }
+        >
+          {tableOf(hardwareOf(shown), 'Part')}
+        </Card>
+        <Card title="Options">{tableOf(optionsOf(shown), 'Option')}</Card>
+      </div>
+    </>
+  )
+}

@@ -1,0 +1,107 @@
+/** The panel that shows how a VM is protected and what it would lose now, with the timeline from which it is restored. */
+import type { ComponentChildren } from 'preact'
+import { layersOf, lossesOf, type Protection } from '../../../model/losses.ts'
+import { momentsOf } from '../../../model/timeline.ts'
+import { Card, Figure, Loaded, Sign, Unanswered } from '../../parts/layout.tsx'
+import { useRepositories } from '../../state/backups.ts'
+import { mesh, meshWideMs, nowMs, placeOf, type Vm } from '../../state/mesh.ts'
+import { type Reading, useRead } from '../../state/reads.ts'
+import type { Shown } from './hardware-rows.ts'
+import { Timeline } from './timeline.tsx'
+
+/** A list of points asks every host that may hold one, so it is read less often than the VM. */
+const POINTS_MS = 15_000
+
+/** An older answer does not prove that a standby is still in sync. */
+const FRESH_MS = 30_000
+
+export type History = ReturnType<typeof useHistory>
+
+export function useHistory({ id }: Vm) {
+  const points = useRead('point.list', { name: id }, meshWideMs(POINTS_MS))
+  const { error: backupsError, value: repositories } = useRepositories()
+  const backups = (repositories ?? []).flatMap(({ backups: all, place }) =>
+    all.filter(({ vm }) => vm === id).map((backup) => ({ ...backup, place })),
+  )
+  return { points, repositories, backupsError, moments: momentsOf(points.value?.points ?? [], backups) }
+}
+
+export function ProtectionCard(props: {
+  vm: Vm
+  shown: Reading<Shown>
+  history: History
+  aside?: ComponentChildren
+}) {
+  const { history, shown, vm } = props
+  const isOld =
+    shown.error !== undefined || vm.seenAt !== null || Date.now() - (shown.readAtMs ?? 0) > FRESH_MS
+  return (
+    <Card title="Protection" aside={props.aside}>
+      <Loaded reading={shown}>
+        {(value) => (
+          <Layers {...protectionOf(value, history)} vm={{ ...value.vm, stale: value.vm.stale || isOld }} />
+        )}
+      </Loaded>
+      <Loaded reading={history.points}>{({ missing }) => <Unanswered names={missing} />}</Loaded>
+      <Timeline vm={vm} moments={history.moments} />
+    </Card>
+  )
+}
+
+function protectionOf(shown: Shown, { moments, points, repositories }: History): Protection {
+  // A folder belongs to the host that writes the backups, so the same path on this host is another repository.
+  const isRead = ({ to, via }: { to: string; via: string }): boolean =>
+    (to.startsWith('s3://') || via === `${mesh().site}/${mesh().peer}`) &&
+    repositories?.some(({ place }) => place === to) === true
+  const sites = new Map(
+    mesh().hosts.flatMap((host) => [host.name, placeOf(host)].map((name) => [name, host.site] as const)),
+  )
+  // In a large mesh some site is always away. Only a site that should have points of this VM makes them unknown.
+  const keepers = [
+    shown.vm.site,
+    ...(shown.protect?.replicas ?? []).flatMap((name) => [name, sites.get(name)]),
+  ]
+  return {
+    ...shown,
+    moments,
+    nowMs: nowMs(),
+    knowsPoints:
+      points.error === undefined &&
+      !mesh().hosts.some(({ site, state }) => state === 'asleep' && keepers.includes(site)) &&
+      points.value?.missing.some((name) => keepers.includes(sites.get(name) ?? shown.vm.site)) === false,
+    knowsBackups:
+      repositories?.every(({ error }) => error === undefined) === true &&
+      (shown.protect?.backups ?? []).every(isRead),
+    siteOf: (holder) => sites.get(holder),
+  }
+}
+
+function Layers(protection: Protection) {
+  const { host, site } = lossesOf(protection)
+  return (
+    <>
+      <div class="cells">
+        {layersOf(protection).map(({ detail, name, tone, value }) => (
+          <Figure
+            key={name}
+            label={<b>{name}</b>}
+            value={
+              tone === 'soft' ? (
+                <span class="soft">{value}</span>
+              ) : (
+                <>
+                  {value} <Sign tone={tone} />
+                </>
+              )
+            }
+          >
+            {detail}
+          </Figure>
+        ))}
+      </div>
+      <p class="section">
+        Losing its host now would cost <b>{host}</b>. Losing its site would cost <b>{site}</b>.
+      </p>
+    </>
+  )
+}

@@ -1,0 +1,202 @@
+/** The tab in which a VM's protection is changed, and its snapshots are listed. */
+import { DEFAULT_BACKUP_KEEP, DEFAULT_KEEP, isSynchronous } from '../../../../../vm/protection.ts'
+import { textsOf, type Values } from '../../../model/orders.ts'
+import { ActionButton, type Offer } from '../../parts/actions.tsx'
+import { Time } from '../../parts/events.tsx'
+import { Card, Loaded, Notice } from '../../parts/layout.tsx'
+import { forVms } from '../../parts/offers.tsx'
+import { Table } from '../../parts/table.tsx'
+import { mesh, type Vm } from '../../state/mesh.ts'
+import type { Reading } from '../../state/reads.ts'
+import { FirstBackup } from '../backups.tsx'
+import type { Shown } from './hardware-rows.ts'
+import { type History, ProtectionCard, useHistory } from './protection.tsx'
+
+const SCHEDULE = 'every at keep drill check'
+
+type Rule = { readonly name: string; readonly text: string; readonly offers: readonly Offer[] }
+
+export function ProtectionTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) {
+  const history = useHistory(vm)
+  const places = history.repositories?.map(({ place }) => place)
+  const unscheduled = places?.find((place) => !shown.value?.protect?.backups?.some(({ to }) => to === place))
+  const backup = (values: Values) =>
+    ({ command: 'vm backup', ...forVms([vm], { to: places?.[0], ...values }) }) as const
+  const tools = (
+    <>
+      {places?.[0] && <ActionButton label="Back up now" fields="to" {...backup({})} />}
+      {unscheduled && (
+        <ActionButton
+          label="Schedule backups"
+          about="This replaces a schedule that the VM has for the same repository."
+          fields={`to ${SCHEDULE}`}
+          {...backup({ to: unscheduled, every: '1d', at: '02:30' })}
+        />
+      )}
+      <ActionButton
+        label="End all protection"
+        command="vm protect"
+        {...forVms([vm], { off: true })}
+        about="No more points, replicas or backups are made. Those that exist stay for their time."
+        isDangerous
+      />
+    </>
+  )
+  return (
+    <>
+      <ProtectionCard vm={vm} shown={shown} history={history} />
+      {shown.value && (
+        <Card title="Rules" aside={tools}>
+          <Table
+            rows={[...rulesOf(vm, shown.value), ...backupRulesOf(vm, shown.value, places ?? [])]}
+            keyOf={({ name }) => name}
+            empty=""
+            columns={[
+              { title: 'Kind', cell: ({ name }) => <span class="soft">{name}</span> },
+              { title: 'Now', cell: ({ text }) => text },
+              {
+                title: 'Actions',
+                kind: 'controls',
+                cell: ({ name, offers }) =>
+                  offers.map((offer) => (
+                    <ActionButton key={offer.label} {...offer} subject={`${name} (${offer.subject})`} />
+                  )),
+              },
+            ]}
+          />
+          {history.backupsError !== undefined && (
+            <Notice tone="warn">Backups cannot be used from here now: {history.backupsError}</Notice>
+          )}
+          {places?.length === 0 && (
+            <div class="section stack">
+              <FirstBackup vm={forVms([vm]).subject} />
+            </div>
+          )}
+        </Card>
+      )}
+      <Snapshots vm={vm} history={history} />
+    </>
+  )
+}
+
+function rulesOf(vm: Vm, { protect = {}, spec: { failover } }: Shown): Rule[] {
+  const { every, keep = DEFAULT_KEEP, remoteRpo, replicas = [], rpo } = protect
+  const hasStandby = isSynchronous(protect)
+  const offer = (label: string, values: Values = {}): Offer => ({
+    label,
+    command: 'vm protect',
+    ...forVms([vm], values),
+  })
+  const edit = (current: Values): Offer => ({
+    ...offer('Edit'),
+    current,
+    fields: Object.keys(current).join(' '),
+  })
+  const replicaEdit: Offer = {
+    ...edit({ replica: replicas, ...(hasStandby ? { 'remote-rpo': remoteRpo } : { rpo }) }),
+    ...(replicas.length === 0 && { fields: `replica:1 ${hasStandby ? 'remote-rpo' : 'rpo'}` }),
+    complete: (values) =>
+      'replica' in values && textsOf(values['replica']).length === 0
+        ? { ...values, replicas: false }
+        : values,
+  }
+  const standbyOffers = hasStandby
+    ? [
+        edit({ failover }),
+        { ...offer('End', { rpo: remoteRpo ?? 'off', failover: 'manual' }), isDangerous: true },
+      ]
+    : [
+        {
+          ...offer('Add', { rpo: '0', failover }),
+          fields: 'failover',
+          about: 'Another host of the site gets every write at once.',
+        },
+      ]
+  return [
+    {
+      name: 'History',
+      text: every ? `a point every ${every}, kept for ${keep}` : 'no scheduled points',
+      offers: [
+        {
+          ...edit({ every, keep }),
+          about: 'A shorter time under Keep also deletes older points that exist.',
+        },
+      ],
+    },
+    {
+      name: 'Replica',
+      text: replicas.length > 0 ? `at ${replicas.join(', ')}` : 'none',
+      offers: [replicaEdit],
+    },
+    { name: 'Standby', text: hasStandby ? `with ${failover} failover` : 'none', offers: standbyOffers },
+  ]
+}
+
+/** `vm backup --every` replaces the whole rule for its repository, so an edit repeats all of the rule. */
+const backupRulesOf = (vm: Vm, { protect }: Shown, places: readonly string[]): Rule[] =>
+  (protect?.backups ?? []).map(({ via, ...rule }) => {
+    const { at, every, keep = DEFAULT_BACKUP_KEEP, to } = rule
+    const offers: Offer[] = [
+      {
+        label: 'Change',
+        command: 'vm backup',
+        ...forVms([vm], rule),
+        fields: SCHEDULE,
+        about: `${mesh().peer} will write these backups.`,
+      },
+      { label: 'End', command: 'vm backup', ...forVms([vm], { to, off: true }), isDangerous: true },
+    ]
+    const text = `every ${every}${at ? ` at ${at}` : ''} by ${via}, kept for ${keep}`
+    return { name: `Backup to ${to}`, text, offers: places.includes(to) ? offers : [] }
+  })
+
+const Snapshots = ({ history, vm }: { vm: Vm; history: History }) => (
+  <Card title="Snapshots">
+    <Loaded reading={history.points}>
+      {({ points }) => (
+        <Table
+          rows={points.filter(({ snapshot }) => snapshot !== '').toReversed()}
+          keyOf={({ id }) => id}
+          empty="No snapshot is known."
+          columns={[
+            {
+              title: 'Name',
+              cell: ({ description, hasMemory, isCurrent, snapshot }) => (
+                <>
+                  <b>{snapshot}</b> {hasMemory && <small>with memory</small>}{' '}
+                  {isCurrent && <small class="good">the VM goes on from here</small>}
+                  <small class="below">{description}</small>
+                </>
+              ),
+            },
+            { title: 'Taken', cell: ({ at }) => <Time at={at} /> },
+            { title: 'Follows', kind: 'wide', cell: ({ parent }) => parent },
+            { title: 'Held by', kind: 'wide', cell: ({ holders }) => holders.join(', ') },
+            {
+              title: 'Actions',
+              kind: 'controls',
+              cell: ({ id, snapshot }) => (
+                <>
+                  <ActionButton
+                    label="Restore"
+                    command="vm restore"
+                    {...forVms([vm], { point: id })}
+                    subject={snapshot}
+                    isDangerous
+                  />
+                  <ActionButton
+                    label="Delete"
+                    command="vm snapshot delete"
+                    {...forVms([vm], { snapshot: id })}
+                    subject={snapshot}
+                    isDangerous
+                  />
+                </>
+              ),
+            },
+          ]}
+        />
+      )}
+    </Loaded>
+  </Card>
+)

@@ -1,0 +1,49 @@
+/** Lists events, the newest first. */
+import { eventOf } from '../../../../endpoints/status/page-items.ts'
+import { when } from '../../../../endpoints/status/page/phrases.ts'
+import type { Given } from '../../../../rpc/operations.ts'
+import { nowMs } from '../state/mesh.ts'
+import { useRead } from '../state/reads.ts'
+import { Card, Loaded, Sign } from './layout.tsx'
+import { Table } from './table.tsx'
+
+export const Time = ({ at }: { at: string }) => (
+  <time dateTime={at} title={new Date(at).toLocaleString()}>
+    {when(at, nowMs())}
+  </time>
+)
+
+export const EventsCard = ({ filter }: { filter: Given<'events'> }) => (
+  <Card title="Events">
+    <Loaded reading={useRead('events', filter)}>
+      {(events) => (
+        <Table
+          rows={events.map((event) => ({ ...event, ...eventOf(event) })).toReversed()}
+          keyOf={({ id }) => id}
+          empty="No event is known."
+          columns={[
+            { title: 'When', cell: ({ at }) => <Time at={at} /> },
+            {
+              title: 'What',
+              cell: ({ cause, level, text }) => (
+                <>
+                  {level === 'warn' && <Sign tone="warn" />}
+                  {level === 'error' && <Sign tone="bad" />} {text} <small class="below">{cause}</small>
+                </>
+              ),
+            },
+            {
+              title: 'Reported by',
+              kind: 'wide',
+              cell: ({ peer, site }) => (
+                <span class="soft whole">
+                  {site}/{peer}
+                </span>
+              ),
+            },
+          ]}
+        />
+      )}
+    </Loaded>
+  </Card>
+)

@@ -1,0 +1,143 @@
+/** The pure parts of the web console. */
+import test from 'ava'
+import { nicOf } from '../../../node/cli/commands/nic-flag.ts'
+import { FORMS } from '../../../node/cli/ui/forms.ts'
+import { FIELDS, ordersFor, type Source } from '../../../node/cli/ui/model/creation.ts'
+import { layersOf, lossesOf, type Protection } from '../../../node/cli/ui/model/losses.ts'
+import { nicText, sideEffects, withNicAt } from '../../../node/cli/ui/model/nics.ts'
+import { wordsOf } from '../../../node/cli/ui/model/orders.ts'
+import { remedyOf } from '../../../node/cli/ui/model/remedies.ts'
+import { axisFor, momentsOf } from '../../../node/cli/ui/model/timeline.ts'
+import { mayRequest } from '../../../node/cli/ui/setup.ts'
+import { vmView } from './support.ts'
+
+test('only a safe remedy for this peer becomes a button, and it runs the advised line', (t) => {
+  const lineOf = (line: string, on = ''): string | undefined => {
+    const order = remedyOf(
+      FORMS,
+      { next: ['godwit', ...line.split(' ')], on },
+      { site: 'harbour', peer: 'quay' },
+    )
+    return order && wordsOf(FORMS, order).join(' ')
+  }
+  for (const line of ['vm start a/web a/db', 'peer drain a/b --undo', 'df --peer a/b', 'image prune'])
+    t.is(lineOf(line, 'quay'), line)
+  const others = [
+    'vm start web --force',
+    'vm delete web',
+    'vm protect web --off',
+    'vm move web --to SITE',
+    'peer wake a b',
+    'raft recover',
+  ]
+  for (const line of others) t.is(lineOf(line), undefined, line)
+  t.is(lineOf('image prune', 'hill/quay'), undefined)
+})
+
+test('the form for a new VM has only fields of its commands', (t) => {
+  for (const source of Object.keys(FIELDS) as Source[])
+    for (const { command, values } of ordersFor({
+      source,
+      values: {},
+      hasPoints: true,
+      hasStandby: true,
+      replica: 'a',
+      repository: 'b',
+    }))
+      t.deepEqual(
+        Object.keys(values).filter((key) => !FORMS[command].fields.some(({ name }) => name === key)),
+        [],
+      )
+})
+
+test('a new VM is protected under its full name, and never by a replica at its own site', (t) => {
+  const draft = { source: 'image', values: { name: 'web', site: 'hill' } } as const
+  t.deepEqual(ordersFor({ ...draft, replica: 'harbour' })[1]?.values, { vm: 'hill/web', replica: 'harbour' })
+  t.is(ordersFor({ ...draft, replica: 'hill' }).length, 1)
+})
+
+test('an edit of one card keeps all that the other cards have', (t) => {
+  const addresses = {
+    address: '192.0.2.9/24',
+    gateway: '192.0.2.1',
+    address6: '2001:db8::9/64',
+    gateway6: '2001:db8::1',
+  }
+  const nics: Parameters<typeof nicText>[0][] = [
+    {
+      kind: 'bridge',
+      bridge: 'br0',
+      vlan: 7,
+      trunks: '10;20-29',
+      ...addresses,
+      nameServers: ['192.0.2.2', '192.0.2.3'],
+    },
+    { kind: 'network', network: 'user', rateMbit: 0.5, model: 'e1000e', mac: '02:00:00:00:00:01' },
+  ]
+  for (const nic of nics) t.deepEqual(nicOf(nicText(nic)), nic)
+  const user = { kind: 'user' as const, forwards: ['8022:22'] }
+  t.deepEqual(withNicAt([user], 1, ['shop']), { nic: ['user', 'shop'], forward: ['8022:22'] })
+  t.deepEqual(withNicAt([user], 0, []), { nic: 'none', forward: [] })
+  t.is(sideEffects(nics, 0), '')
+  t.regex(sideEffects([user, user], 0), /MAC addresses.*forwarded ports/)
+})
+
+test('a loss counts only the copies that would survive, and what was not read is unknown', (t) => {
+  const point = (minutes: number, ...holders: string[]) => ({
+    id: `${minutes}`,
+    at: new Date(-minutes * 60_000).toISOString(),
+    snapshot: '',
+    holders,
+  })
+  const points = [point(30, 'mast'), point(10, 'heron'), point(2, 'quay')]
+  const given: Protection = {
+    vm: { ...vmView, site: 'harbour', host: 'quay' },
+    moments: momentsOf(points, []),
+    knowsPoints: true,
+    knowsBackups: true,
+    nowMs: 0,
+    siteOf: (holder) => (holder === 'mast' ? 'hill' : 'harbour'),
+  }
+  const losses = (change: Partial<Protection>): string =>
+    Object.values(lossesOf({ ...given, ...change })).join('; ')
+  t.regex(losses({}), /^the last 10.min of writes; the last 30.min of writes$/)
+  t.is(losses({ moments: given.moments.slice(2) }), 'the whole VM; the whole VM')
+  t.is(losses({ moments: [], knowsBackups: false }), 'an unknown amount; an unknown amount')
+  t.regex(losses({ moments: momentsOf([], [{ ...point(5), place: '/mnt' }]) }), /if the backup survives$/)
+  const copied = { ...given.vm, copy: { state: 'armed' as const, at: 'heron', why: '' } }
+  t.regex(losses({ vm: copied }), /^no data;/)
+  t.regex(losses({ vm: { ...copied, stale: true } }), /^the last 10/)
+  t.like(
+    layersOf({ ...given, moments: [], knowsPoints: false }),
+    ['None', 'Unknown', 'None', 'Unknown'].map((value) => ({ value })),
+  )
+})
+
+test('every point lies on the timeline, also one from 1970 or from the future', (t) => {
+  for (const oldestMs of [-5, 0, 1e3, 6e4, 1e7, 1e10, 2e12]) {
+    const axis = axisFor(oldestMs)
+    const places = [oldestMs, oldestMs / 2, -1].map((ms) => axis.percentOf(ms))
+    t.deepEqual(
+      [0, ...places, 100],
+      [0, ...places, 100].toSorted((a, b) => a - b),
+    )
+    t.true(places.every(Number.isFinite))
+  }
+})
+
+test('an action is hidden from a role or a scope that could never use it', (t) => {
+  const methods = [
+    'vm.show',
+    'vm.start',
+    'network.create',
+    'peer.drain',
+    'backup.create',
+    'token.create',
+  ] as const
+  const allowed = (rights: Parameters<typeof mayRequest>[0]): string =>
+    methods.filter((method) => mayRequest(rights, method)).join(' ')
+  t.is(allowed({ role: 'viewer' }), 'vm.show')
+  t.is(allowed({ role: 'admin', project: 'retail' }), 'vm.show vm.start network.create')
+  t.is(allowed({ role: 'operator', site: 'hill' }), 'vm.show vm.start peer.drain')
+  t.is(allowed({ role: 'operator' }), methods.slice(0, -1).join(' '))
+})
