@@ -141,8 +141,11 @@ test('it is restored, although the page is reloaded before the question is answe
 })
 
 test('its host is drained, and its screen follows it', async (t) => {
-  const hasPicture = `[...document.querySelectorAll('.glass canvas:not(#before)')].some((canvas) => canvas.width > 0 &&
-    canvas.getContext('2d').getImageData(0, 0, canvas.width, 60).data.some((value, at) => at % 4 < 3 && value > 0))`
+  const hasPicture = `[...document.querySelectorAll('.glass canvas:not(#before)')].some((canvas) => {
+    const copy = new OffscreenCanvas(400, 60).getContext('2d')
+    if (canvas.width > 0) copy.drawImage(canvas, 0, 0)
+    return copy.getImageData(0, 0, 400, 60).data.some((value, at) => at % 4 < 3 && value > 0)
+  })`
   await ui.press('main', 'Screen')
   await ui.holds(hasPicture)
   await ui.picture('screen')

@@ -20,6 +20,8 @@ export class Ui {
   }
 
   async visit(address: string): Promise<void> {
+    // With this domain, Chromium would send each frame of an upload to the test too.
+    await this.browser.do('Network.disable')
     await this.browser.screen({ width: 1_280, height: 800 })
     await this.browser.visit(address)
     await this.shows('h1', /./)

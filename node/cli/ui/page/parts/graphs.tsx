@@ -13,6 +13,7 @@ import { Card, Loaded, Unanswered } from './layout.tsx'
 /** The periods that can be chosen, by their hours. */
 const PERIODS = { '1': '1 h', '24': '24 h', '168': '7 d', '720': '30 d' }
 const VALUES = 120
+const VALUES_MIN = 20
 const HEIGHT_PX = 104
 const COLOURS = ['--sea', '--warn']
 
@@ -83,7 +84,10 @@ function Plot({ chart, history, id }: { chart: Chart; history: Answer<'history'>
   const box = useRef<HTMLDivElement>(null)
   const [pointed, setPointed] = useState<number | null>(null)
   const measured = history.vms[id] ?? history.hosts[id] ?? {}
-  const lines = Object.keys(chart.lines).map((measure) => measured[measure as Measure] ?? [])
+  // The graphs of a new VM begin with its first value, and are not squeezed into a corner.
+  const { cpu = [] } = measured
+  const count = Math.max(VALUES_MIN, cpu.length - cpu.findIndex((value) => value !== null))
+  const lines = Object.keys(chart.lines).map((measure) => measured[measure as Measure]?.slice(-count) ?? [])
   const [first = []] = lines
   const times = first.map(
     (_, at) => Date.parse(history.endsAt) - (first.length - 1 - at) * history.stepSeconds * 1_000,
