@@ -145,6 +145,7 @@ test('a wrong value is explained at its field, and a new VM gets its protection'
     ['memory', 'much'],
     ['memory', '900GiB'],
     ['disk-size', 'big'],
+    ['disk-size', '32'],
     ['nic', 'bridge=br7'],
     ['forward', '80'],
     ['ssh-key', '/root/.ssh/id_ed25519.pub'],
@@ -183,6 +184,16 @@ test('an edit sends only what has changed, and a new card keeps the others with 
     await ui.submit({ tag })
     await ui.shows('main', new RegExp(`Network tags\\s${shown}`))
   }
+})
+
+test('times are those of the commands, whatever the zone of the browser', async (t) => {
+  await open('office/orders', 'Protection')
+  await ui.shows('time', /\d/)
+  const before = await ui.textOf('time')
+  await ui.browser.do('Emulation.setTimezoneOverride', { timezoneId: 'Pacific/Chatham' })
+  await ui.reload()
+  await ui.shows('time', /\d/)
+  t.is(await ui.textOf('time'), before)
 })
 
 test('a VM is cloned, and a deleted VM comes back from its backup', async () => {

@@ -12,6 +12,7 @@ const NARROWER_HINTS: Readonly<Record<string, string>> = {
   path: 'a name of the catalog such as debian:13, or an address that begins with https:// or docker://',
   nic: 'one card; options follow with commas: bridge=br0,vlan=10,address=192.0.2.10/24,gateway=192.0.2.1',
   now: 'give the change to the running guest; otherwise it waits for the next start',
+  'vm backup at': 'the time of day, such as 02:30, by the clock of the host that writes the backups',
   env: 'NAME=value, which every peer may read',
 }
 
@@ -32,7 +33,10 @@ function formOf(name: string, { flags, needs }: Action): Form {
       ...(flags?.split(' ') ?? []).map((flag) => flagField(flag, options)),
     ].map((field) => ({
       ...field,
-      hint: NARROWER_HINTS[field.name] ?? withoutOtherFlags(field.hint, flags),
+      hint:
+        NARROWER_HINTS[`${name} ${field.name}`] ??
+        NARROWER_HINTS[field.name] ??
+        withoutOtherFlags(field.hint, flags),
     })),
     hasDryRun: options.some((option) => longOf(option) === '--dry-run'),
     changes: OPERATIONS[needs].changes,

@@ -57,6 +57,9 @@ export async function checkOrder(session: Session, { command, values }: Order): 
     if (isRequired && texts.length === 0) usage(`${name}: it needs a value`)
     for (const text of texts) {
       if (GUARDS[name]?.(text) === false) usage(`${isArgument ? '' : '--'}${name}: write ${hint}`)
+      // The command line reads a bare size as MiB, but in the forms of other tools it means GiB.
+      if (/^(disk|disk-size|size)$/.test(name) && /\d$/.test(text))
+        usage(`--${name}: write a unit, as in ${text.replace(/.*=/, '')}GiB`)
       if (isArgument && /^-./.test(text)) usage(`${name}: it cannot begin with a hyphen`)
       if (suggests === 'repository') await checkRepository(session, text)
     }

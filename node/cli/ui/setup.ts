@@ -29,6 +29,7 @@ export async function readSetup(session: Session, taskIds: readonly number[]): P
     allowed: methods.filter((method) => mayRequest(rights, method, here)),
     catalog: [...new Set(readCatalog(session.io).map(({ name }) => name))],
     nameLengthMax: NAME_LENGTH_MAX,
+    timeZone: new Intl.DateTimeFormat().resolvedOptions().timeZone,
     taskIds,
   }
 }

@@ -11,6 +11,8 @@ export type Setup = {
   readonly allowed: readonly Method[]
   /** The names of the catalog's images. */
   readonly catalog: readonly string[]
+  /** The zone in which commands read and print times. The page shows its times in the same zone. */
+  readonly timeZone: string
   readonly nameLengthMax: number
   /** The tasks that earlier pages have started. */
   readonly taskIds: readonly number[]

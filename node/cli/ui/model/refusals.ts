@@ -26,8 +26,8 @@ export function readCheck<T>(
   return { notes: [], refusal: refusalOf(message, next, values) }
 }
 
-/** The exit statuses of an invalid value and of an unknown name. */
-const OF_VALUES: ReadonlySet<number | null> = new Set([2, 8])
+/** The exit statuses of an invalid value, of a value that is not possible now, and of an unknown name. */
+const OF_VALUES: ReadonlySet<number | null> = new Set([2, 4, 8])
 
 /** Reads the refusal of a value from the output of a real command, because not every command has a dry run. */
 export function readFailure(
@@ -60,7 +60,7 @@ function fieldIn(message: string, values: Values): string | undefined {
     filled.find((name) => has(`--${name}`)) ??
     filled.find(isKey) ??
     others.find(hasValue) ??
-    others.find(has) ??
+    others.find((name) => has(name === 'forward' ? 'port' : name)) ??
     filled.find(hasValue)
   )
 }

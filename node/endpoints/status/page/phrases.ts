@@ -19,15 +19,19 @@ export function span(ms: number): string {
 export const short = (ms: number): string =>
   ms < 1_000 ? measured((Math.max(100, ms) / 1_000).toFixed(1), 's') : span(ms)
 
+/** The time zone of all times. It is the local zone, unless the web console sets that of its commands. */
+export const zone: { timeZone?: string } = {}
+
 export const clock = (date: string | number, seconds = false): string =>
   new Date(date).toLocaleTimeString('en-GB', {
+    ...zone,
     hour: '2-digit',
     minute: '2-digit',
     ...(seconds && { second: '2-digit' }),
   })
 
 export const day = (date: string | number): string =>
-  new Date(date).toLocaleDateString('en-GB', { weekday: 'short', day: 'numeric', month: 'short' })
+  new Date(date).toLocaleDateString('en-GB', { ...zone, weekday: 'short', day: 'numeric', month: 'short' })
 
 /** Formats a time as `04:38` for today, `Thu 04:38` within the week, and `17 Dec` otherwise. */
 export function when(date: string, nowMs: number): string {

@@ -5,7 +5,7 @@ import { ShellLines } from '../parts/command.tsx'
 import { ageOf, Card, Heading, Loaded, Notice } from '../parts/layout.tsx'
 import { Table } from '../parts/table.tsx'
 import { type Repository, useRepositories } from '../state/backups.ts'
-import { mayAsk, mesh } from '../state/mesh.ts'
+import { mayAsk, mesh, placeOf } from '../state/mesh.ts'
 import { href } from '../state/route.ts'
 
 export function BackupsPage() {
@@ -42,12 +42,13 @@ export const FirstBackup = ({ vm }: { vm: string }) => (
 )
 
 function RepositoryCard({ backups, error, place, unreadable }: Repository) {
-  const existing = new Set(mesh().vms.map(({ id }) => id))
+  const existing = new Map(mesh().vms.map((vm) => [vm.id, placeOf(vm)]))
+  const names = new Set(existing.values())
   const rows = [...Map.groupBy(backups, ({ vm }) => vm).values()].flatMap((all) =>
     all.slice(-1).map((newest) => ({
       ...newest,
       count: all.length,
-      subject: [newest.site, newest.name].filter(Boolean).join('/'),
+      subject: existing.get(newest.vm) ?? [newest.site, newest.name].filter(Boolean).join('/'),
     })),
   )
   return (
@@ -78,7 +79,10 @@ function RepositoryCard({ backups, error, place, unreadable }: Repository) {
                   </a>
                 ) : (
                   <>
-                    <b>{subject}</b> <small>not listed in the mesh</small>
+                    <b>{subject}</b>{' '}
+                    <small>
+                      {names.has(subject) ? 'an earlier VM of this name' : 'not listed in the mesh'}
+                    </small>
                   </>
                 ),
             },

@@ -1,7 +1,7 @@
 /** The dialog of an offered command: its fields, its command line, the result of its dry run, and then its output. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { changedValues, textsOf, type Values } from '../../model/orders.ts'
+import { changedValues, textsOf, type Values, wordsOf } from '../../model/orders.ts'
 import { readCheck, readFailure } from '../../model/refusals.ts'
 import { setup } from '../state/mesh.ts'
 import { type Run, startTask, useDryRun } from '../state/runs.ts'
@@ -85,6 +85,8 @@ export function ActionDialog({ offer }: { offer: Offer }) {
     setRun(undefined)
   }
   const title = subject === undefined ? label : `${label}: ${subject}`
+  const setsNothing =
+    command === 'vm set' && !wordsOf(setup().forms, order).some((word) => /^--(?!now$)/.test(word))
   const canSubmit = exit !== null && exit !== 0
   return (
     <Modal label={title} onClose={close}>
@@ -126,7 +128,7 @@ export function ActionDialog({ offer }: { offer: Offer }) {
             <button
               class={offer.isDangerous ? 'button danger' : 'button main'}
               autofocus={fields === ''}
-              disabled={offer.current && (!isEdited || emptied !== undefined)}
+              disabled={setsNothing || (offer.current && (!isEdited || emptied !== undefined))}
             >
               {offer.current ? 'Apply' : label}
             </button>

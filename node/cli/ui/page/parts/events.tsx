@@ -1,6 +1,6 @@
 /** Lists events, the newest first. */
 import { eventOf } from '../../../../endpoints/status/page-items.ts'
-import { when } from '../../../../endpoints/status/page/phrases.ts'
+import { when, zone } from '../../../../endpoints/status/page/phrases.ts'
 import type { Given } from '../../../../rpc/operations.ts'
 import { nowMs } from '../state/mesh.ts'
 import { useRead } from '../state/reads.ts'
@@ -8,7 +8,7 @@ import { Card, Loaded, Sign } from './layout.tsx'
 import { Table } from './table.tsx'
 
 export const Time = ({ at }: { at: string }) => (
-  <time dateTime={at} title={new Date(at).toLocaleString()}>
+  <time dateTime={at} title={new Date(at).toLocaleString('en-GB', zone)}>
     {when(at, nowMs())}
   </time>
 )

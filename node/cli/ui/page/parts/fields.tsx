@@ -9,6 +9,8 @@ import { capitalised, Remark } from './layout.tsx'
 
 /** The words of flags that a label writes in another way. */
 const SPELLINGS: Readonly<Record<string, string>> = {
+  as: 'name of the copy',
+  'no-start': 'leave it off',
   cpus: 'CPUs',
   cdrom: 'Disc',
   bwlimit: 'Bandwidth limit',

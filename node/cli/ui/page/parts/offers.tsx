@@ -24,7 +24,7 @@ export function powerOffers(vms: readonly Vm[]): (Offer | false)[] {
     some('stopped', 'failed', 'asleep') && { label: 'Start', command: 'vm start', ...named },
     some('paused') && { label: 'Resume', command: 'vm resume', ...named },
     mayBeOn && { label: 'Shut down', command: 'vm stop', ...named },
-    some('running') && { label: 'Restart', command: 'vm restart', fields: 'kill', ...named },
+    some('running', 'stopping') && { label: 'Restart', command: 'vm restart', fields: 'kill', ...named },
     some('running') && { label: 'Pause', command: 'vm pause', ...named },
     mayBeOn && {
       label: 'Power off',
@@ -53,7 +53,14 @@ export const failoverOffer = (vm: Vm): Offer => ({
 })
 
 export const vmOffers = (vm: Vm): Offer[] => [
-  { label: 'Clone', command: 'vm copy', ...forVms([vm]), fields: 'name start' },
+  {
+    label: 'Clone',
+    command: 'vm copy',
+    ...forVms([vm]),
+    fields: 'name start',
+    about:
+      'The new VM gets a copy of the disks, and the same settings and protection, including scheduled backups.',
+  },
   { label: 'Rename', command: 'vm rename', ...forVms([vm]), fields: 'name' },
   { label: 'Delete', command: 'vm delete', ...forVms([vm]), isDangerous: true, onDone: () => go('vms') },
 ]

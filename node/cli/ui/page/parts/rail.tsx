@@ -3,6 +3,7 @@ import { computed, useComputed } from '@preact/signals'
 import { Search, Server, X } from 'lucide-preact'
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
+import { zone } from '../../../../endpoints/status/page/phrases.ts'
 import { hostsAt, isSilent, mesh, setup, type Vm, vmsAt, vmsOn } from '../state/mesh.ts'
 import { href, route } from '../state/route.ts'
 import { hostTone, isTrouble, rankedSites, siteTone, type Tone, vmTone } from '../state/tones.ts'
@@ -48,6 +49,7 @@ export function Rail() {
       <small class="who row">
         <span class="grow">
           {setup().rights.role} at {site}/{peer}
+          <span class="below">times in {zone.timeZone}</span>
         </span>
         <Dot tone={isSilent.value ? 'bad' : 'good'} />
         {isSilent.value ? 'silent' : 'live'}

@@ -1,6 +1,7 @@
 /** Holds the state of the mesh, which `godwit ui` streams, and what the operator may do. */
 import { computed, signal } from '@preact/signals'
 import { applyChanges, type Changes } from '../../../../endpoints/status/page/changes.ts'
+import { zone } from '../../../../endpoints/status/page/phrases.ts'
 import { SILENT_MS } from '../../../../endpoints/status/page/verdict.ts'
 import type { Method } from '../../../../rpc/operations.ts'
 import type { Live } from '../../model/live.ts'
@@ -78,11 +79,22 @@ export function listen(): void {
 export async function loadSetup(): Promise<Setup> {
   while (setupState.value === undefined) {
     try {
-      setupState.value = await fetchAnswer<Setup>('setup')
+      const answer = await fetchAnswer<Setup>('setup')
+      adoptZone(answer.timeZone)
+      setupState.value = answer
     } catch (error) {
       setupError.value = (error as Error).message
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS))
     }
   }
   return setupState.value
+}
+
+function adoptZone(timeZone: string): void {
+  try {
+    zone.timeZone = new Intl.DateTimeFormat('en', { timeZone }).resolvedOptions().timeZone
+  } catch {
+    // The browser does not know this zone. The navigation names the zone that is used instead.
+    zone.timeZone = 'UTC'
+  }
 }

@@ -11,7 +11,13 @@ export type Shown = Answer<'vm.show'>
 
 /** An offer of `vm set`. With `isHot`, a running guest can get the change at once. */
 export type Change = Partial<Offer> & { readonly label: string; readonly isHot?: boolean }
-export type Row = { readonly part: string; readonly text: string; readonly changes: readonly Change[] }
+export type Row = {
+  readonly part: string
+  /** The key of the spec, if the row does not itself tell a waiting change from what the guest has. */
+  readonly key?: string
+  readonly text: string
+  readonly changes: readonly Change[]
+}
 
 const edit = (current: Values, more: Partial<Change> = {}): Change => ({
   label: 'Edit',
@@ -49,9 +55,10 @@ export function hardwareOf(shown: Shown): Row[] {
       text: pending(size(runsWith.memoryMiB * MIB), size(memoryMiB * MIB)),
       changes: [edit({ memory: exactSize(memoryMiB) }, { isHot: true })],
     },
-    ...disksOf(shown),
+    ...disksOf(shown).map((row) => ({ ...row, key: 'disks' })),
     ...nics.map((nic, at) => ({
       part: `Card ${at}`,
+      key: 'nics',
       text: nicText(nic).replace(/^user/, 'behind its host').replaceAll('=', ' ').replaceAll(',', ', '),
       changes: [
         edit({ nic: nicText(nic) }, cardFields(shown, at)),
@@ -147,7 +154,7 @@ export function optionsOf(shown: Shown): Row[] {
   const names = (part: string, flag: string, texts: readonly string[]): Row =>
     row(part, texts, listEdit(flag, texts, false))
   return [
-    row('Forwarded ports', forwardsOf(nics), listEdit('forward', forwardsOf(nics))),
+    { ...row('Forwarded ports', forwardsOf(nics), listEdit('forward', forwardsOf(nics))), key: 'nics' },
     row('Starts with its host', [autostart ? 'yes' : 'no'], edit({ autostart })),
     ...(isQemu(shown) ? qemuOptions(shown) : containerOptions(shown)),
     row('Health checks', checks, listEdit('health', checks)),

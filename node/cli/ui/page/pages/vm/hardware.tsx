@@ -36,7 +36,17 @@ export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
       empty=""
       columns={[
         { title, cell: ({ part }) => <span class="soft">{part}</span> },
-        { title: 'Now', cell: ({ text }) => text },
+        {
+          title: 'Setting',
+          cell: ({ key = '', text }) => (
+            <>
+              {text}{' '}
+              {waiting.includes(key) && (
+                <small class="below sea">the running guest may differ until its next start</small>
+              )}
+            </>
+          ),
+        },
         {
           title: 'Actions',
           kind: 'controls',
@@ -50,7 +60,8 @@ export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
     <>
       {waiting.length > 0 && (
         <Notice tone="sea" action={<ActionButton label="Restart" command="vm restart" {...forVms([vm])} />}>
-          The guest gets these changes at its next start: {waiting.join(', ').replace('MiB', '')}.
+          The guest gets these changes at its next start:{' '}
+          {waiting.join(', ').replace('MiB', '').replace('nics', 'cards and ports')}.
         </Notice>
       )}
       <div class="two halves">

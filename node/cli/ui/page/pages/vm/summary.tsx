@@ -107,7 +107,7 @@ function Access({ shown, vm }: { vm: Vm; shown: Shown | undefined }) {
               ))
             ),
           ],
-          ...forwards.map(
+          ...(vm.state === 'failed' ? [] : forwards).map(
             ({ address, guestPort, port, protocol }) =>
               [
                 `Port ${guestPort}`,

@@ -172,6 +172,7 @@ function Restorers({ moment, vm }: { vm: Vm; moment: Moment }) {
       <ActionButton
         {...restore}
         label="Restore as a new VM"
+        about="A copy starts from this point, and the VM itself stays as it is."
         values={{ ...values, place, as: copy }}
         fields="as"
         // Without a name the command would restore the VM itself.
