@@ -43,7 +43,7 @@ import { freeVolumeIn, imageNamed, originsIn, standIns } from './creation.ts'
 import { askForPoolRoom, checkPoolRoom } from './pool-room.ts'
 import { showVm } from './list.ts'
 import { shownSpec } from './show.ts'
-import { specWarnings } from './spec-warnings.ts'
+import { portWarnings, specWarnings } from './spec-warnings.ts'
 import { whyLocked } from './fleet-locks.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
@@ -256,7 +256,11 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   const hasNewRules =
     spec.placement !== undefined && (atOnce.includes('placement') || atOnce.includes('labels'))
   const next = { ...vm, name: spec.name, spec: text }
-  const warnings = [...(hasNewRules ? checkNewRules(context, next) : []), ...specWarnings(context, next)]
+  const warnings = [
+    ...(hasNewRules ? checkNewRules(context, next) : []),
+    ...specWarnings(context, next),
+    ...portWarnings(context, vm, text),
+  ]
   const answer = {
     id,
     name: spec.name,

@@ -5,7 +5,7 @@
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
-import { portsOf } from '../../placement/taken-ports.ts'
+import { portsOf, whyPortTaken } from '../../placement/taken-ports.ts'
 import { isArmed, standbyOf } from '../../state/pair-status.ts'
 import { isWitness, type SiteVm } from '../../state/site.ts'
 import { recordNamed, volumesOf } from '../../state/volumes.ts'
@@ -71,4 +71,11 @@ function disarmedVms(context: Context, vm: Planned): string[] {
     if (port === undefined) return []
     return `${vm.name} takes port ${port} on ${nameOfPeer(context, vm.host)}, the standby of ${other.name}: ${other.name} is not armed until a standby has that port free`
   })
+}
+
+/** Warns of a changed forward whose port another VM of the host has. It is not refused, because two VMs may be swapping their ports. */
+export function portWarnings({ agreement }: Context, vm: SiteVm, spec: string): string[] {
+  if (portsOf({ spec }).join() === portsOf(vm).join()) return []
+  const taken = whyPortTaken({ id: vm.id, spec }, vm.host, Object.values(agreement.site.state.vms))
+  return taken === undefined ? [] : [`${taken.why}, so ${vm.name} cannot start while that VM has the port`]
 }

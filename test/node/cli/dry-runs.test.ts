@@ -208,3 +208,16 @@ test('an error about a value names the typed flag, and has no regular expression
     }
     t.deepEqual(wrong, [])
   }))
+
+test('a forward to a port that another VM of the host has is accepted with a warning', (t) =>
+  simulated(async (stage) => {
+    const type = (line: string) => stage.type({ peer: 'harbour-1' }, line.split(' '))
+    await type('vm create menu --image guest --host harbour-1 --forward 8080:80')
+    await type('vm create till --image guest --host harbour-1')
+    t.notRegex((await type('vm set till --forward 8081:80')).err, /in use/)
+    for (const flags of [' --dry-run', '']) {
+      const { code, err } = await type(`vm set till --forward 8080:80${flags}`)
+      t.is(code, 0)
+      t.regex(err, /warning: port 8080\/tcp is in use by menu, so till cannot start/)
+    }
+  }))
