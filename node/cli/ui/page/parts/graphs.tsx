@@ -162,7 +162,7 @@ function optionsFor(element: HTMLElement, lines: number, top: number): UPlot.Opt
         size: 20,
         gap: 4,
         space: 60,
-        font: '11px system-ui',
+        font: '11px Inter, system-ui',
         stroke: colour('--soft'),
         grid: hidden,
         ticks: hidden,
