@@ -15,7 +15,7 @@ const COPIED = [
   'node/packaging/project.ts',
   'node/packaging/pages.ts',
   'node/endpoints/status',
-  'node/cli/ui',
+  'node/packaging/console.ts',
 ]
 const COMMON_JS = 'yaml'
 const BUNDLE = 'node_modules/.cache/godwit.bundle'
