@@ -58,7 +58,10 @@ clean() {
       if [ "$folder" -ef $VERSIONS/$link ]; then continue 2; fi
     done
     # The Node of a process is in the folder of its version.
-    if ls -l /proc/[0-9]*/exe 2>/dev/null | grep -qF " $folder/"; then continue; fi
+    for process in $(ls -l /proc/[0-9]*/exe 2>/dev/null | grep -F " $folder/" | grep -o '/proc/[0-9]*'); do
+      # The process that writes the journal ends a moment after its peer, and does not keep the folder.
+      if ! grep -qs hypercore/core-process "$process/cmdline" && [ -e "$process/exe" ]; then continue 2; fi
+    done
     rm -rf "$folder"
   done
 }
