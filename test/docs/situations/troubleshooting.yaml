@@ -10,6 +10,8 @@ commands:
     - eventually: true
   godwit status:
     - before: lab until 'godwit status | grep -e --forward'
+      # The host keeps trying to start the VM, and during each attempt the status says that it does not run yet.
+      eventually: true
       varies: ', for .*|\d+:80'
     # The file with which heron tests its disk becomes a read-only mount.
     - before: |
