@@ -4,7 +4,6 @@ import { open } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
-import { ISO_HEAD_BYTES, isoFault } from '../../storage/images/iso-size.ts'
 import { runImport } from './commands/job.ts'
 import { unless, usage } from './failures.ts'
 import { imageNameOf } from './iso-name.ts'
@@ -65,6 +64,7 @@ async function namesImage(session: Session, { typed }: Iso): Promise<boolean> {
 
 /** Refuses an incomplete ISO file, as its import would. A URL or a pipe is not read, and a device reports no size. */
 async function rehearseImport(session: Session, { bytes, name, typed }: Iso): Promise<void> {
+  const { ISO_HEAD_BYTES, isoFault } = await import('../../storage/images/iso-size.ts')
   const path = resolve(session.io.cwd, typed)
   // The peer may be allowed to read a file that this user cannot open.
   await using file = IS_URL.test(typed) || bytes === 0 ? undefined : await open(path).catch(() => undefined)
