@@ -53,7 +53,7 @@ export async function checkOrder(session: Session, { command, values }: Order): 
   if (command === 'vm files' && values['action'] !== 'ls') usage('the console only lists files')
   for (const { hint, isArgument, isRequired, name, suggests } of fields) {
     const texts = textsOf(values[name])
-    // Without this check, the next argument would take the place of a missing one, and escape that place's guard.
+    // A missing argument is refused, because the next argument would take its place without passing its guard.
     if (isRequired && texts.length === 0) usage(`${name}: it needs a value`)
     for (const text of texts) {
       if (GUARDS[name]?.(text) === false) usage(`${isArgument ? '' : '--'}${name}: write ${hint}`)

@@ -22,7 +22,7 @@ const PROMPT = ' [y/N] '
 const ERASE = '\r\u001b[K'
 /** A question counts as declined after this time, because the name in it may come to mean another VM. */
 const QUESTION_MS = 10 * 60_000
-/** Of a longer output only the end is kept. */
+/** A run keeps this many characters from the end of its output. */
 const TEXT_LENGTH_MAX = 64 * 1024
 /** The options of `godwit ui` that its commands inherit, with the environment variable that passes each on. */
 const INHERITED = {

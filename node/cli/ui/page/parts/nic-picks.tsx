@@ -23,7 +23,7 @@ export function NicPicks({ onChange, values }: FormProps) {
   const [chosen, ...keys] = textsOf(values['nic']).join().split(',')
   const choose = (kind: string): void => {
     const nic = [kind, ...keys.filter((key) => /^(mac|model)=/.test(key))].join()
-    // Only a card behind the host can be given to a running guest.
+    // A running guest can get a new card only if that card is behind its host.
     onChange({ ...values, nic, ...(values['now'] === true && { now: kind === 'user' }) })
   }
   return (

@@ -11,7 +11,7 @@ import { Dot, isRailOpen, Sign } from './layout.tsx'
 import { isSearching } from './search.tsx'
 import { SECTIONS } from './sections.ts'
 
-/** In a mesh with at most this many VMs and hosts, all sites are expanded at first. */
+/** The tree begins with all sites expanded if the mesh has at most this many VMs and hosts. */
 const ITEMS_EXPANDED_MAX = 12
 
 export function Rail() {

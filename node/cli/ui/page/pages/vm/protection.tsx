@@ -56,7 +56,7 @@ function protectionOf(shown: Shown, { moments, points, repositories }: History):
   const sites = new Map(
     mesh().hosts.flatMap((host) => [host.name, placeOf(host)].map((name) => [name, host.site] as const)),
   )
-  // In a large mesh some site is always away. Only a site that should have points of this VM makes them unknown.
+  // The VM's points are unknown only if a site that should hold them is silent, because a large mesh always has a silent site.
   const keepers = [
     shown.vm.site,
     ...(shown.protect?.replicas ?? []).flatMap((name) => [name, sites.get(name)]),

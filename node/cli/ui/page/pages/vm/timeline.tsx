@@ -175,7 +175,7 @@ function Restorers({ moment, vm }: { vm: Vm; moment: Moment }) {
         about="A copy starts from this point, and the VM itself stays as it is."
         values={{ ...values, place, as: copy }}
         fields="as"
-        // Without a name the command would restore the VM itself.
+        // The copy always gets a name, because the command would otherwise restore the VM itself.
         complete={(typed) => ({ ...typed, as: String(typed['as'] ?? '').trim() || copy })}
       />
       <ActionButton {...restore} label="Restore" values={{ ...values, place }} isDangerous />
