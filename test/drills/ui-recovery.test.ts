@@ -1,4 +1,4 @@
-/** A site with real guests is lost, and its VMs are brought back in the web console, with Chromium. */
+/** A site with real guests is evacuated and then lost, and its VMs are brought back in the web console, with Chromium. */
 import ava, { type ExecutionContext } from 'ava'
 import type { VmView } from '../../node/rpc/views.ts'
 import { counted, createGuest, importGuest, vmNamed } from '../e2e/guests.ts'
@@ -39,6 +39,31 @@ ava.serial.before(async (t) => {
 ava.after.always(async () => {
   await ui?.browser.close()
   await mesh.close()
+})
+
+test('a site is evacuated, and its VMs are brought back', async (t) => {
+  const sitesOfVms = async (): Promise<string[]> =>
+    (await mesh.ask<VmView[]>(quay, 'vm.list')).map(({ site }) => site)
+  await ui.find('hill')
+  await ui.press('main', 'Evacuate')
+  await ui.fillIn({ to: 'harbour' })
+  await ui.shows('dialog pre', /scratch/)
+  await ui.inspect('evacuate')
+  t.regex(await ui.submit(), /^godwit site evacuate hill --to harbour\n/)
+  t.deepEqual(await sitesOfVms(), ['harbour', 'harbour', 'harbour'])
+  await countsAtHarbour('till')
+  await ui.press('main', 'Bring VMs back')
+  await ui.shows('dialog pre', /scratch/)
+  await ui.inspect('return')
+  t.regex(await ui.submit(), /^godwit site return hill\n/)
+  t.deepEqual(await sitesOfVms(), ['hill', 'hill', 'hill'])
+  const returnedAt = new Date().toISOString()
+  for (const name of ['till', 'stock'])
+    await until(
+      'the replica to turn round again',
+      async () => ((await vmNamed(mesh, mast, name))?.safeAt ?? '') > returnedAt,
+      180_000,
+    )
 })
 
 test('the recovery of a site is rehearsed', async (t) => {
