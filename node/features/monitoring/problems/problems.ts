@@ -71,8 +71,14 @@ export function problemsOf(known: Known): ProblemView[] {
       ...(vms.length > 1 && { vms }),
     }
   })
-  return found.toSorted((a, b) => Number(a.level === 'watch') - Number(b.level === 'watch'))
+  return found
+    .filter((problem) => !isRefused(problem, known))
+    .toSorted((a, b) => Number(a.level === 'watch') - Number(b.level === 'watch'))
 }
+
+/** A removed peer refuses `vm start`, so a VM that does not run there follows from the removal. */
+const isRefused = ({ next }: ProblemView, { status }: Known): boolean =>
+  status.removed !== '' && next[1] === 'vm' && next[2] === 'start'
 
 function groupsOf({ isApart, of }: Row<unknown>, known: Known): Cases<unknown>[] {
   const cases = of(known)

@@ -220,3 +220,12 @@ test('a drained witness of another site is not taken for its local namesake', (t
   })
   t.true(remedy?.next.includes(placeOf(witness)))
 })
+
+test('a removed peer advises no start, which it would refuse', (t) => {
+  const status = { ...well.status, removed: 'this peer was removed from the mesh by crane' }
+  for (const state of ['stopped', 'starting'] as const) {
+    t.is(advised({ state }), 'vm start VM')
+    const kinds = problemsOf({ ...well, status, vms: [{ ...till, state }] }).map(({ kind }) => kind)
+    t.deepEqual(kinds, ['removed-peer'])
+  }
+})
