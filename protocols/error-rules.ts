@@ -493,10 +493,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       f.vm === undefined
         ? `the disk of ${f.path} is full${later(f.pending)}`
         : `${f.vm} cannot leave ${f.host}: a move first stores what its guest has written, and the disk of ${f.path} is full`,
-    next: (f) =>
-      f.vm === undefined
+    next(f) {
+      if (f.isUserFile === true) return 'free space on that disk, or name a file on another disk'
+      return f.vm === undefined
         ? 'godwit image prune --dry-run. If not even 16 MiB are free, delete other files on that disk first'
-        : `godwit image prune --dry-run on ${f.host}, or free space there otherwise; then repeat the move`,
+        : `godwit image prune --dry-run on ${f.host}, or free space there otherwise; then repeat the move`
+    },
   },
   IO: { retry: true, exit: 1, say: (f) => `${f.path}: ${f.why}${later(f.pending)}` },
   DAEMON_UNREACHABLE: {

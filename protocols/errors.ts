@@ -86,7 +86,8 @@ export type Failure =
    * `pending` means that the command is in a log, and may be carried out once the disk can be written again. `vm` is a
    * VM that cannot leave `host` because the disk is full.
    */
-  | { code: 'DISK_FULL'; path: string; pending?: boolean; vm?: string; host?: string }
+  /** `isUserFile` means that the user has chosen `path`, so that it need not be on a disk with images. */
+  | { code: 'DISK_FULL'; path: string; pending?: boolean; vm?: string; host?: string; isUserFile?: boolean }
   | { code: 'IO'; path: string; why: string; pending?: boolean }
   /**
    * `isNew` means that there is no data folder yet. `meanwhile` says what work continues without the CLI, and `check`

@@ -82,7 +82,7 @@ export async function signWith(
 
 /**
  * Writes a new Ed25519 key pair to `file` and `file`.pub. It never overwrites a file.
- * @throws GodwitError USAGE or IO
+ * @throws GodwitError USAGE, DISK_FULL or IO
  */
 export function createKey({ cwd }: Typed['io'], file: string): { fingerprint: string; key: string } {
   const path = resolve(cwd, file)
@@ -101,7 +101,9 @@ export function createKey({ cwd }: Typed['io'], file: string): { fingerprint: st
     // A partial file must not end up in a safe, or keep the command from being repeated.
     if ((error as NodeJS.ErrnoException).code !== 'EEXIST')
       for (const each of [path, `${path}.pub`].filter(existsSync)) rmSync(each)
-    throw new GodwitError(fileFailure(error, path), { cause: error })
+    const failure = fileFailure(error, path)
+    const named = failure.code === 'DISK_FULL' ? { ...failure, isUserFile: true } : failure
+    throw new GodwitError(named, { cause: error })
   }
   return { fingerprint: fingerprintOf(key), key: `ssh-ed25519 ${key}` }
 }

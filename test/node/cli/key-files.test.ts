@@ -1,8 +1,10 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import fs, { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import { createKey, keyInFile } from '../../../node/cli/credentials/signing-key.ts'
+import { GodwitError, nextStep } from '../../../protocols/errors.ts'
 
 const io = { cwd: mkdtempSync(join(tmpdir(), 'godwit-keys-')), env: {} }
 test.after.always(() => rmSync(io.cwd, { recursive: true }))
@@ -38,4 +40,17 @@ test('a key that cannot be written whole leaves no file', (t) => {
   const name = 'k'.repeat(254)
   t.throws(() => createKey(io, name), { message: /ENAMETOOLONG/ })
   t.false(existsSync(join(io.cwd, name)))
+})
+
+test.serial('a key on a full disk is DISK_FULL, without advice about images', (t) => {
+  const write = fs.writeFileSync
+  const use = (writer: typeof write): void => {
+    fs.writeFileSync = writer
+    syncBuiltinESMExports()
+  }
+  t.teardown(() => use(write))
+  use(() => write('/dev/full', 'key'))
+  const { failure } = t.throws(() => createKey(io, 'full.key'), { instanceOf: GodwitError })
+  t.is(failure.code, 'DISK_FULL')
+  t.regex(nextStep(failure) ?? '', /^free space on that disk/)
 })
