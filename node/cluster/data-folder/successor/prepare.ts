@@ -15,7 +15,7 @@ import { addressesOf, settle, withFolder } from '../init.ts'
 import { privateKeyOf } from '../open.ts'
 import { CallerLogs } from './caller-logs.ts'
 import { planSuccessor, type Succession, type SuccessorOrder } from './first-logs.ts'
-import { inOrderOfTrust, shortId, silentSites } from './review.ts'
+import { haveAllCalled, shortId } from './review.ts'
 
 /** What the command does while the data folder is made. */
 export type Owner = {
@@ -66,14 +66,13 @@ async function collect(
 ): Promise<void> {
   const runner = new Runner(systemClock())
   const close = await listenForCallers(privateKey, listen, (channel) => runner.run(callers.answer(channel)))
-  const untilMs = performance.now() + owner.waitMs
+  const begunMs = performance.now()
   try {
-    for (let told = -1; performance.now() < untilMs; await sleep(LOOK_MS)) {
-      const versions = inOrderOfTrust(callers.versions())
+    for (let told = -1; performance.now() < begunMs + owner.waitMs; await sleep(LOOK_MS)) {
+      const versions = callers.versions()
       const count = versions.reduce((sum, { holders }) => sum + holders.length, 0)
-      if (count === told) continue
-      owner.progress((told = count))
-      if (count > 0 && versions.every((each) => silentSites(each, versions, siteName).length === 0)) break
+      if (count !== told) owner.progress((told = count))
+      if (haveAllCalled(versions, siteName, performance.now() - begunMs)) break
     }
   } finally {
     runner.stop()

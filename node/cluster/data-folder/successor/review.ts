@@ -19,6 +19,8 @@ export type OtherLog = { readonly from: string[]; readonly has: string[]; readon
 
 /** The length of the end of a peer id or hash that tells it from others at a glance. */
 const SHORT_LENGTH = 8
+/** The time in which every site calls once: its pause of 20 s, a dial that was in progress, and the transfer of its log. */
+const LISTEN_MS_MIN = 40_000
 
 /** Orders the versions: the one that most sites have sent comes first, and the newest among equals. */
 export const inOrderOfTrust = (versions: readonly Version[]): Version[] =>
@@ -47,6 +49,15 @@ export function silentSites({ state }: Version, all: readonly Version[], siteNam
     .toSorted()
 }
 
+/**
+ * Whether the successor may stop listening. A liar can call first, with a log whose sites all seem to have called, so
+ * the honest sites always get the time for one call.
+ */
+export const haveAllCalled = (versions: readonly Version[], siteName: string, listenedMs: number): boolean =>
+  listenedMs >= LISTEN_MS_MIN &&
+  versions.length > 0 &&
+  versions.every((each) => silentSites(each, versions, siteName).length === 0)
+
 export function otherLogs(chosen: Version, all: readonly Version[]): OtherLog[] {
   const own = new Set(factsOf(chosen.state))
   return all
@@ -73,6 +84,17 @@ export function factsOf(mesh: MeshState): string[] {
         `site ${name} is ${rightsText(mesh, limits)}; hosts: ${hostsAt(id).toSorted().join(', ') || 'none'}`,
     ),
     `sites that join later are ${rightsText(mesh, mesh.newSites)}`,
+    ...(mesh.newLimitedSites
+      ? [`sites that join with a limited token are ${rightsText(mesh, mesh.newLimitedSites)}`]
+      : []),
+    ...new Set(
+      Object.values(mesh.formerHomes ?? {}).flatMap(({ anchor, isCleared }) => {
+        if (anchor === undefined) return []
+        const home = siteName(anchor.site)
+        const cleared = isCleared ? `, and site return has cleared ${home} for them` : ''
+        return `VMs that have left site ${home} had replicas at ${anchor.rule.replicas.join(', ')}${cleared}`
+      }),
+    ),
     ...Object.values(mesh.operators ?? {}).map(
       ({ id, name, rights = ALL_RIGHTS }) => `operator ${name} (${shortId(id)}) is ${describeRights(rights)}`,
     ),
