@@ -6,13 +6,13 @@ import { RULES, type Rule } from './error-rules.ts'
 import { spelled, type Words } from './phrases.ts'
 import type { Cause } from './causes.ts'
 
-/** The position of a mistake in a configuration file or a VM spec. */
 /**
  * Why a data folder counts as locked or not mounted: /etc/fstab has the unmounted `mountPoint`, or the files `marks` show
  * that a peer has used the folder. `locked` are the volumes in /etc/crypttab that are not open.
  */
 export type Absence = { folder: string; locked: string[]; mountPoint?: string; marks?: string[] }
 
+/** The position of a mistake in a configuration file or a VM spec. */
 export type FilePosition = { file: string; line: number; column: number; key: string }
 
 export type Failure =

@@ -23,7 +23,6 @@ export function systemClock(log?: Log): Clock {
       const runningMs = performance.now()
       const wallAheadMs = Date.now() - runningMs
       // The check for a suspend of this machine runs only at intervals or after the wall clock has jumped, because
-      // The check for a suspend of this machine runs only at intervals or after the wall clock has jumped, because
       // os.uptime() reads a file, which is too slow for every call.
       if (
         Math.abs(wallAheadMs - checked.wallAheadMs) >= STEP_MS_MIN ||
