@@ -36,6 +36,9 @@ const POLICY = [
 const SLOW_READS: ReadonlySet<ReadName> = new Set(['backup.list', 'df', 'volume.list', 'job.list-all'])
 const SLOW_READ_MS = 4 * 60_000
 
+/** An older peer refuses an unknown operation with UNSUPPORTED, and an unknown parameter with USAGE. */
+const LASTING_CODES: ReadonlySet<string> = new Set(['USAGE', 'UNSUPPORTED', 'NOT_ALLOWED', 'ROLE_NEEDED'])
+
 const FILES = new Map(Object.entries(uiFiles()))
 
 export function routesOf(session: Session, runs: Runs): Hono {
@@ -96,5 +99,8 @@ async function read(session: Session, method: ReadName, text = '{}'): Promise<un
 const answer = (c: Context, reading: Promise<unknown>): Promise<Response> =>
   reading.then(
     (value) => c.json({ value }),
-    (error: unknown) => c.json({ error: envelopeOf(error, '').message }),
+    (error: unknown) => {
+      const { code, message } = envelopeOf(error, '')
+      return c.json({ error: message, isLasting: LASTING_CODES.has(code) })
+    },
   )

@@ -11,7 +11,7 @@ import type { RunState } from '../../../node/cli/ui/model/messages.ts'
 import { uploadFrom } from '../../../node/cli/ui/upload.ts'
 import { OPERATIONS } from '../../../node/rpc/operations.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import { fakeIo, jobView, served, type } from './support.ts'
+import { fakeIo, jobView, refusing, served, type } from './support.ts'
 
 async function open(t: ExecutionContext, replies: object = { 'job.show': { ...jobView, state: 'done' } }) {
   const peer = await served(replies)
@@ -139,6 +139,18 @@ test('no field names a file or a variable of this machine, and no read changes a
     READS.filter((method) => OPERATIONS[method].changes),
     [],
   )
+})
+
+test('a failed read tells the page whether the peer would refuse it again', async (t) => {
+  const { ask, own, path } = await open(t, {
+    'image.list': refusing({ code: 'PEER_BUSY', peer: 'crane', what: 'requests' }),
+  })
+  const read = async (query: string): Promise<unknown> =>
+    JSON.parse((await ask(`${path}read/${query}`, own)).text)
+  t.like(await read('image.list'), { isLasting: false })
+  t.like(await read('fleet.site?params={"name":"till","site":"hill","ofNewerRelease":true}'), {
+    isLasting: true,
+  })
 })
 
 test('a command asks the page as it would a terminal, and asks again after a reload', async (t) => {

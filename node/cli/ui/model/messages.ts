@@ -18,6 +18,14 @@ export type Setup = {
   readonly taskIds: readonly number[]
 }
 
+/** The answer to a GET request of the page. It has either a value or an error. */
+export type ReadAnswer<T> = {
+  readonly value: T
+  readonly error?: string
+  /** Whether the peer would refuse the same request again, until it is upgraded or the operator's rights change. */
+  readonly isLasting?: boolean
+}
+
 /** A request to run commands one after the other, up to the first that fails. */
 export type RunRequest = {
   readonly orders: readonly Order[]

@@ -3,6 +3,7 @@ import { signal } from '@preact/signals'
 import { useEffect, useState } from 'preact/hooks'
 import type { Answer, Given } from '../../../../rpc/operations.ts'
 import type { ReadName } from '../../model/actions.ts'
+import type { ReadAnswer } from '../../model/messages.ts'
 
 /** The last value stays when a later attempt fails, so that a page can show it with its age. */
 export type Reading<T> = { readonly value?: T; readonly readAtMs?: number; readonly error?: string }
@@ -10,6 +11,8 @@ export type Reading<T> = { readonly value?: T; readonly readAtMs?: number; reado
 /** The usual time between two reads, and the time for reads that ask many peers or a repository. */
 const OFTEN_MS = 5_000
 export const SELDOM_MS = 60_000
+/** The time before a read is repeated that the peer would refuse again, for example because it is too old. */
+const REFUSED_MS = 5 * SELDOM_MS
 const KEPT_MAX = 100
 
 /** Counts the commands that have ended. Everything on the page is read again after each. */
@@ -17,11 +20,13 @@ export const commandsEnded = signal(0)
 
 const kept = new Map<string, Reading<unknown>>()
 
+class LastingRefusal extends Error {}
+
 export async function fetchAnswer<T>(path: string, abort?: AbortSignal): Promise<T> {
-  const { error, value } = await fetch(path, { signal: abort ?? null })
-    .then((response) => response.json() as Promise<{ error?: string; value: T }>)
+  const { error, isLasting, value } = await fetch(path, { signal: abort ?? null })
+    .then((response) => response.json() as Promise<ReadAnswer<T>>)
     .catch(() => Promise.reject(new Error('godwit ui does not answer')))
-  if (error !== undefined) throw new Error(error)
+  if (error !== undefined) throw isLasting ? new LastingRefusal(error) : new Error(error)
   return value
 }
 
@@ -61,16 +66,20 @@ export function usePolled<T>(
           once: true,
           signal: ending.signal,
         })
+      let pauseMs = everyMs
       const reading = await load(ending.signal).then(
         (value): Reading<unknown> => ({ value, readAtMs: Date.now() }),
-        (error: Error) => ({ ...kept.get(key), error: error.message }),
+        (error: Error) => {
+          pauseMs = error instanceof LastingRefusal ? REFUSED_MS : OFTEN_MS
+          return { ...kept.get(key), error: error.message }
+        },
       )
       if (ending.signal.aborted) return
       kept.delete(key)
       kept.set(key, reading)
       if (kept.size > KEPT_MAX) kept.delete(kept.keys().next().value ?? '')
       redraw(reading)
-      timer = window.setTimeout(() => void poll(), reading.error === undefined ? everyMs : OFTEN_MS)
+      timer = window.setTimeout(() => void poll(), pauseMs)
     }
     void poll()
     return () => {
