@@ -2,6 +2,7 @@
 import test from 'ava'
 import { FORMS } from '../../../node/cli/ui/forms.ts'
 import { FIELDS, ordersFor, type Source } from '../../../node/cli/ui/model/creation.ts'
+import { imagesFor } from '../../../node/cli/ui/model/image-suggestions.ts'
 import { liveOf } from '../../../node/cli/ui/model/live.ts'
 import { layersOf, lossesOf, type Protection } from '../../../node/cli/ui/model/losses.ts'
 import { wordsOf } from '../../../node/cli/ui/model/orders.ts'
@@ -53,6 +54,15 @@ test('a new VM is protected under its full name, and never by a replica at its o
   const draft = { source: 'image', values: { name: 'web', site: 'hill' } } as const
   t.deepEqual(ordersFor({ ...draft, replica: 'harbour' })[1]?.values, { vm: 'hill/web', replica: 'harbour' })
   t.is(ordersFor({ ...draft, replica: 'hill' }).length, 1)
+})
+
+test('a field suggests only the kind of image that its command accepts', (t) => {
+  const images = [{ name: 'debian' }, { name: 'nginx', container: { arch: 'x86-64' as const } }]
+  t.deepEqual(imagesFor('run', 'image', images), ['nginx'])
+  t.deepEqual(imagesFor('vm set', 'image', images), ['nginx'])
+  t.deepEqual(imagesFor('vm create', 'image', images), ['debian'])
+  t.deepEqual(imagesFor('vm set', 'cdrom', images), ['debian'])
+  t.deepEqual(imagesFor('vm set', 'add-disk', images), ['debian'])
 })
 
 test('a cut-off site and all its VMs have one time for their last report', (t) => {

@@ -1,6 +1,7 @@
 /** Draws the fields of a command's form. Their hints, choices and defaults are those of `--help`. */
 import { useId, useState } from 'preact/hooks'
 import type { CommandName } from '../../model/actions.ts'
+import { imagesFor } from '../../model/image-suggestions.ts'
 import type { Field, Value, Values } from '../../model/orders.ts'
 import type { Refusal } from '../../model/refusals.ts'
 import { mayAsk, mesh, placeOf, setup } from '../state/mesh.ts'
@@ -77,10 +78,17 @@ export const Refused = ({ refusal: { message, next } }: { refusal: Refusal }) =>
   </div>
 )
 
-function Input({ field, hintId, onChange, refusal, values }: FormProps & { field: Field; hintId: string }) {
+function Input({
+  command,
+  field,
+  hintId,
+  onChange,
+  refusal,
+  values,
+}: FormProps & { field: Field; hintId: string }) {
   const { choices, isRequired, kind, name, otherwise, states } = field
   const id = useId()
-  const suggestions = useSuggestions(field)
+  const suggestions = useSuggestions(command, field)
   const value = values[name]
   const set = (next: Value): void => onChange({ ...values, [name]: next })
   const isWrong = refusal?.field === name
@@ -148,13 +156,14 @@ const labelOf = (name: string): string =>
     (SPELLINGS[name] ?? name).replaceAll('-', ' ').replaceAll(ACRONYMS, (word) => word.toUpperCase()),
   )
 
-function useSuggestions({ name: field, suggests: kind = '' }: Field): readonly string[] {
-  const images = useRead('image.list', kind === 'image' && {}, SELDOM_MS).value?.filter(
-    ({ container }) => field !== 'cdrom' || container === undefined,
-  )
+function useSuggestions(
+  command: CommandName,
+  { name: field, suggests: kind = '' }: Field,
+): readonly string[] {
+  const images = useRead('image.list', kind === 'image' && {}, SELDOM_MS).value
   const places = useRead('backup.places', kind === 'repository' && mayAsk('backup.places') && {}, SELDOM_MS)
     .value?.places
   const sites = ['site', 'target'].includes(kind) ? mesh().sites.map(({ name }) => name) : []
   const hosts = ['peer', 'target'].includes(kind) ? mesh().hosts.map(placeOf) : []
-  return places ?? images?.map(({ name }) => name) ?? [...sites, ...hosts]
+  return places ?? (images && imagesFor(command, field, images)) ?? [...sites, ...hosts]
 }
