@@ -90,6 +90,9 @@ function forwardsRow({ spec: { nics } }: Shown): Row {
 
 function disksOf({ diskSizesMiB = [], spec: { disks } }: Shown): Row[] {
   const firstDrive = disks.findIndex(({ media }) => media === 'cdrom')
+  // `--eject` takes no drive, so the button must not seem to concern only its own row.
+  const discs = disks.filter(({ ejected, media }) => media === 'cdrom' && !ejected)
+  const eject = { label: discs.length > 1 ? 'Eject all discs' : 'Eject', values: { eject: true } }
   return disks.map(({ ejected, image = '', media, mount, sizeMiB, slot: given, volume }, at) => {
     const slot = `${given ?? at}`
     const source = image.replace(/^([0-9a-f]{12})[0-9a-f]{52}$/, '$1')
@@ -97,7 +100,7 @@ function disksOf({ diskSizesMiB = [], spec: { disks } }: Shown): Row[] {
       const change = { label: 'Change the disc', fields: 'cdrom', isHot: true }
       const changes = [
         ...(at === firstDrive ? [change] : []),
-        ejected ? removal({ 'remove-disk': slot }) : { label: 'Eject', values: { eject: true } },
+        ejected ? removal({ 'remove-disk': slot }) : eject,
       ]
       return { part: 'CD-ROM', text: ejected ? 'empty' : source, changes }
     }
