@@ -125,6 +125,7 @@ function Destinations({ onChange, to, vm }: { vm: Vm; to: string; onChange: (to:
   }
   const all = mesh().sites.flatMap(({ name }) => {
     const hosts = hostsAt(name).filter((host) => !host.witness && (name !== vm.site || host.name !== vm.host))
+    if (hosts.length === 0) return []
     // Another site chooses its host itself, unless the operator searches for one.
     const single =
       name === vm.site || query !== '' ? hosts.map((host) => destination(placeOf(host), name, [host])) : []
