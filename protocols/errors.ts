@@ -84,9 +84,9 @@ export type Failure =
   | { code: 'TOOL_MISSING'; tool: string; package: string }
   /**
    * `pending` means that the command is in a log, and may be carried out once the disk can be written again. `vm` is a
-   * VM that cannot leave `host` because the disk is full.
+   * VM that cannot leave `host` because the disk is full. `isUserFile` means that the user has chosen `path`, so that it
+   * need not be on a disk with images.
    */
-  /** `isUserFile` means that the user has chosen `path`, so that it need not be on a disk with images. */
   | { code: 'DISK_FULL'; path: string; pending?: boolean; vm?: string; host?: string; isUserFile?: boolean }
   | { code: 'IO'; path: string; why: string; pending?: boolean }
   /**

@@ -44,7 +44,8 @@ test('each wave opens after the one before it, and a pause holds the next one ba
       '[aria-label=Rollout]',
       new RegExp(waves.map((wave, at) => `Wave ${at + 1}\\s+${wave}`).join('\\s+'), 'i'),
     )
-  const [updated, closed] = ['1 of 1\\s+have the new revision', '0 of 1\\s+not opened yet']
+  const updated = '1 of 1\\s+have the new revision'
+  const closed = '0 of 1\\s+not opened yet'
   await publish('till-2')
   await showsWaves(updated, closed, closed)
   await ui.press('main', 'Pause')

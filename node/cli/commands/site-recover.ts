@@ -98,12 +98,16 @@ async function recover(session: Session): Promise<number> {
   const isAsked = force && (mesh !== undefined || (plan.first === '' && count > 0))
   if (isAsked && !(await agreed(session, questionOf(plan, count, mesh !== undefined)))) return 1
   if (force && recoversMesh) {
-    await session.get('site.recover.mesh', { name, to })
-    session.note(`the mesh was recovered, and works without ${plan.site}`)
+    const { on } = await session.get('site.recover.mesh', { name, to })
+    session.note(
+      `the mesh ${on === '' ? 'needed no recovery' : 'was recovered'}, and works without ${plan.site}`,
+    )
     // A VM without a replica does not fail the command, because the mesh was all that could be recovered.
     if (plan.vms.every(({ point, state }) => state === 'impossible' && point === null)) {
       await session.showItem('recovery-result', plan.vms.map(leftBehind))
-      return 0
+      if (plan.vms.length === 0 || plan.missing.length === 0) return 0
+      session.note(`replicas may be on ${listed(plan.missing)}; repeat the command when they answer`)
+      return RULES.PEER_UNREACHABLE.exit
     }
   }
   const started = await session.get('site.recover', { ...order, force })

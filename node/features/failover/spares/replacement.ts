@@ -4,8 +4,7 @@
  *
  *   recover the site's log, if the host had its majority ─▶ label the spare ─▶ fail each VM over, by force ─▶ fleets make the others anew
  *
- * For a host that has joined a site without hosts on a plain token, it takes only the first step.
- * Each step begins with
+ * For a host that has joined a site without hosts on a plain token, it takes only the first step. Each step begins with
  * what the site's log still has on the dead host, so another leader goes on with the rest.
  */
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'

@@ -123,6 +123,19 @@ for (const hasVm of [false, true])
     t.is((await mesh.type('bb-1', 'peer remove aa-1 --force --yes')).code, 0)
   })
 
+long('a VM whose replica is on a silent host does not count as one without a replica', async (t) => {
+  const mesh = new Sites(1, 1, 1)
+  const id = mesh.add('web', 'aa-1', 'cc')
+  mesh.limitThird()
+  mesh.lose('cc')
+  mesh.lose()
+  mesh.run(60_000)
+  const { code, err } = await mesh.type('bb-1', SCRIPTED)
+  t.is(code, 5, err)
+  t.regex(err, /the mesh was recovered[^]*replicas may be on cc-1/)
+  t.deepEqual(mesh.whereRuns(id), [])
+})
+
 long('both sides of a cut take the VMs of the other, and each VM runs once afterwards', async (t) => {
   const mesh = new Sites(2, 2)
   mesh.value('bb-1', 'image.import', { name: 'base', path: 'base.raw', format: 'raw' })
