@@ -58,14 +58,14 @@ test('new commands work or name the older version, and released commands work', 
   const type = async (at: Peer, rows: readonly Row[]): Promise<void> => {
     for (const [line, exit] of rows) {
       const words = line.split(' ').map((word) => files[word] ?? word)
-      const { code, err } = await mesh.godwit(at, words, { limitMs: 120_000 })
+      const { code, err, out } = await mesh.godwit(at, words, { limitMs: 120_000 })
       const holds =
         exit === REFUSED
           ? code !== 0 &&
             /older godwit|upgrade/.test(err) &&
             (at.name === 'old' || !err.includes(`on ${at.name}, which`))
           : code === exit
-      if (!holds) faults.push(`${at.name}$ godwit ${line}: ${code} ${err}`)
+      if (!holds) faults.push(`${at.name}$ godwit ${line}: ${code} ${err}${out}`)
     }
   }
   const leads = ({ name: to }: Peer): Promise<unknown> =>
@@ -105,13 +105,11 @@ test('new commands work or name the older version, and released commands work', 
         await type(at, [row])
       }
     }
-    await type(heron, [
-      // A drain takes the lead from its host too. It leaves the site uneven.
-      ...(leader === old
-        ? []
-        : ['--move-vms', '--undo'].map((flag): Row => [`peer drain old ${flag}`, WORKS])),
-      ['rebalance --even', REFUSED],
-    ])
+    // A newer leader refuses only a plan that has steps, so a drain first leaves the site uneven for it.
+    if (leader !== old)
+      for (const flag of ['--move-vms', '--undo']) await type(heron, [[`peer drain old ${flag}`, WORKS]])
+    await leads(leader)
+    await type(heron, [['rebalance --even', REFUSED]])
     await type(old, [
       [`vm create under-${leader.name} ${VM}`, WORKS],
       ['vm move web --to auto', WORKS],
