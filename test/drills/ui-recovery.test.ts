@@ -28,8 +28,8 @@ ava.serial.before(async (t) => {
   mast = await mesh.peer('mast', 'hill', { driver: 'tcg' })
   await mesh.form(quay, mast)
   await importGuest(mesh, mast, 'guest')
-  for (const name of ['till', 'stock', 'scratch']) await createGuest(mesh, mast, name, 'guest')
   for (const name of ['till', 'stock']) {
+    await createGuest(mesh, mast, name, 'guest')
     await godwit(`vm protect hill/${name} --replica harbour --rpo 1m`)
     await until('a replica', async () => (await vmNamed(mesh, quay, name))?.safeAt !== undefined)
   }
@@ -47,16 +47,16 @@ test('a site is evacuated, and its VMs are brought back', async (t) => {
   await ui.find('hill')
   await ui.press('main', 'Evacuate')
   await ui.fillIn({ to: 'harbour' })
-  await ui.shows('dialog pre', /scratch/)
+  await ui.shows('dialog pre', /stock/)
   await ui.inspect('evacuate')
-  t.regex(await ui.submit(), /^godwit site evacuate hill --to harbour\n/)
-  t.deepEqual(await sitesOfVms(), ['harbour', 'harbour', 'harbour'])
+  t.regex(await ui.submit({}, /from hill to harbour\?/), /^godwit site evacuate hill --to harbour\n/)
+  t.deepEqual(await sitesOfVms(), ['harbour', 'harbour'])
   await countsAtHarbour('till')
   await ui.press('main', 'Bring VMs back')
-  await ui.shows('dialog pre', /scratch/)
+  await ui.shows('dialog pre', /stock/)
   await ui.inspect('return')
-  t.regex(await ui.submit(), /^godwit site return hill\n/)
-  t.deepEqual(await sitesOfVms(), ['hill', 'hill', 'hill'])
+  t.regex(await ui.submit({}, /^Move .*\?/), /^godwit site return hill\n/)
+  t.deepEqual(await sitesOfVms(), ['hill', 'hill'])
   const returnedAt = new Date().toISOString()
   for (const name of ['till', 'stock'])
     await until(
@@ -67,6 +67,8 @@ test('a site is evacuated, and its VMs are brought back', async (t) => {
 })
 
 test('the recovery of a site is rehearsed', async (t) => {
+  // This VM is created after the evacuation, which would have left a copy of its disks at harbour.
+  await createGuest(mesh, mast, 'scratch', 'guest')
   await ui.find('hill')
   await ui.press('main', 'More', 'Rehearse a recovery')
   await ui.inspect('recovery-drill')

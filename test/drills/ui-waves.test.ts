@@ -33,11 +33,11 @@ test('each wave opens after the one before it, and a pause holds the next one ba
     must(await mesh.godwit(quay, ['apply', '-f', file, '--yes']))
   }
   await publish('till-1')
-  ui = new Ui(await Browser.open(), 180_000)
+  ui = new Ui(await Browser.open(), 120_000)
   await ui.serve(mesh, quay)
   await ui.find('Fleets')
   await ui.press('main', 'till')
-  await ui.shows('[aria-label=Sites]', /(current[^]*){3}/)
+  await ui.shows('main [aria-label=Sites]', /(current[^]*){3}/)
 
   const showsWaves = (...waves: string[]): Promise<void> =>
     ui.shows(
@@ -51,7 +51,7 @@ test('each wave opens after the one before it, and a pause holds the next one ba
   await ui.press('main', 'Pause')
   await ui.submit()
   await ui.shows('.heading', /Paused/)
-  await ui.shows('[aria-label=Sites]', /harbour\s+1\s+2\s+current/)
+  await ui.shows('main [aria-label=Sites]', /harbour\s+1\s+2\s+current/)
   await showsWaves(updated, closed, closed)
   await ui.inspect('waves-paused')
   await ui.press('main', 'Resume')
