@@ -62,5 +62,8 @@ test('each wave opens after the one before it, and a pause holds the next one ba
   await ui.shows('.heading', /Stable/)
   await ui.inspect('waves-done')
   t.is(await ui.textOf('[aria-label=Rollout]'), '')
-  t.is(must(await mesh.godwit(quay, ['vm', 'list'])).out.match(/running/g)?.length, SITES.length)
+  t.is(
+    must(await mesh.godwit(quay, ['vm', 'list', '-c', 'state'])).out.match(/running/g)?.length,
+    SITES.length,
+  )
 })
