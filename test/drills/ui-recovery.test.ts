@@ -42,21 +42,29 @@ ava.after.always(async () => {
 })
 
 test('a site is evacuated, and its VMs are brought back', async (t) => {
-  const sitesOfVms = async (): Promise<string[]> =>
-    (await mesh.ask<VmView[]>(quay, 'vm.list')).map(({ site }) => site)
+  // The old site lists a VM for up to a second after it has left.
+  const listedAt = (wanted: string): Promise<void> =>
+    until(
+      `both VMs to be listed at ${wanted}`,
+      async () => {
+        const vms = await mesh.ask<VmView[]>(quay, 'vm.list')
+        return vms.length === 2 && vms.every(({ site }) => site === wanted)
+      },
+      10_000,
+    )
   await ui.find('hill')
   await ui.press('main', 'Evacuate')
   await ui.fillIn({ to: 'harbour' })
   await ui.shows('dialog pre', /stock/)
   await ui.inspect('evacuate')
   t.regex(await ui.submit({}, /from hill to harbour\?/), /^godwit site evacuate hill --to harbour\n/)
-  t.deepEqual(await sitesOfVms(), ['harbour', 'harbour'])
+  await listedAt('harbour')
   await countsAtHarbour('till')
   await ui.press('main', 'Bring VMs back')
   await ui.shows('dialog pre', /stock/)
   await ui.inspect('return')
   t.regex(await ui.submit({}, /^Move .*\?/), /^godwit site return hill\n/)
-  t.deepEqual(await sitesOfVms(), ['hill', 'hill'])
+  await listedAt('hill')
   const returnedAt = new Date().toISOString()
   for (const name of ['till', 'stock'])
     await until(
