@@ -154,12 +154,16 @@ class UrlFetch {
     return validator !== this.#validator || partOf(answer).total !== this.#intake?.bytes
   }
 
-  #check({ status, headers, url }: Answer): void {
+  #check(answer: Answer): void {
+    const { status, headers, url } = answer
     const { checksum, source } = this.#request
     const isBadMirror = status === 404 && checksum !== '' && url.href !== new URL(source).href
     if (isBadMirror || status >= 500 || status === 429 || status === 408)
       throw new Error(`it answers ${status}`)
     if (status !== 200 && status !== 206) throw refused(source, `it answers ${status}`)
+    // The checksum covers only the image. The trackers and web seeds of a .torrent are contacted before it is compared.
+    if (answer.hasLostTls && isTorrent(answer))
+      throw refused(source, 'it redirects to a server without TLS, which answers with a .torrent')
     const encoding = headers['content-encoding'] ?? 'identity'
     if (encoding !== 'identity')
       throw refused(source, `it sends the file packed with ${encoding.slice(0, 20)}`)

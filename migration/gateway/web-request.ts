@@ -19,6 +19,8 @@ export type Answer = {
   readonly headers: IncomingHttpHeaders
   /** The final URL, after all redirects. */
   readonly url: URL
+  /** Whether a redirect has led from a server with TLS to a server without. Anyone on the path may then have answered. */
+  readonly hasLostTls: boolean
   readonly body: AsyncIterable<Uint8Array>
 }
 
@@ -43,6 +45,7 @@ export async function requestUrl(
   const settings = webSettings()
   let from: Hop | undefined
   let url = new URL(source)
+  let hasLostTls = false
   for (let hops = 0; hops <= REDIRECTS_MAX; hops++) {
     const isDirect = proxyFor(url, settings) === undefined
     const resolved = isDirect || isAddress(url) ? await lookup(bareHost(url), { all: true }) : []
@@ -57,11 +60,12 @@ export async function requestUrl(
     const answer = await request(url, { settings, headers, signal, lookup: checkedLookup })
     const { statusCode: status = 0, headers: answered } = answer
     if (!REDIRECTS.has(status) || answered.location === undefined)
-      return { status, headers: answered, url, body: answer }
+      return { status, headers: answered, url, hasLostTls, body: answer }
     answer.destroy()
     if (!URL.canParse(answered.location, url.href)) throw refused('it redirects to an invalid address')
     from = hop
     url = new URL(answered.location, url)
+    hasLostTls ||= hop.url.protocol === 'https:' && url.protocol !== 'https:'
   }
   throw refused(`it redirects more than ${REDIRECTS_MAX} times`)
 }

@@ -7,6 +7,7 @@ import test, { type ExecutionContext } from 'ava'
 import { buildMetainfo } from '../../../migration/torrent/metainfo.ts'
 import { CHUNK_BYTES } from '../../../protocols/limits.ts'
 import { content, folderOf, open } from './support.ts'
+import { CERTIFICATE, webServer } from '../../protocols/web/servers.ts'
 import { longUnless } from '../../tier.ts'
 
 const raw = content(3_000_320, 5)
@@ -80,6 +81,35 @@ test('with a checksum, a download goes on at another mirror, and passes one that
   t.true(raw.equals(await readFile(await bytes(manifest))))
   t.is(ranges.length, 2)
   t.true(wireBytes <= raw.length + CHUNK_BYTES, `${wireBytes}`)
+})
+
+test.serial('a mirror without TLS may send an image that has a checksum, but no .torrent', async (t) => {
+  process.env['SSL_CERT_FILE'] = CERTIFICATE
+  t.teardown(() => void delete process.env['SSL_CERT_FILE'])
+  let announces = 0
+  const tracker = await server(t, (_, response) => void (announces++, response.end()))
+  const torrent = { name: 'x', bytes: 5, pieceBytes: 16_384, pieces: new Uint8Array(20) }
+  const mirror = await server(t, (request, response) => {
+    if (request.url === '/image') return send(request, response, raw)
+    // A mirror without TLS cannot be trusted with the choice of a server with TLS either.
+    if (request.url === '/detour')
+      return void response.writeHead(302, { location: `${origin}/x.torrent` }).end()
+    response.writeHead(200, { 'content-type': 'application/x-bittorrent' })
+    response.end(buildMetainfo({ ...torrent, private: false, trackers: [tracker] }))
+  })
+  const redirect: Serve = ({ url = '' }, response) => {
+    if (url === '/x.torrent') response.end(buildMetainfo({ ...torrent, private: false, trackers: [tracker] }))
+    else response.writeHead(302, { location: new URL(url, mirror).href }).end()
+  }
+  const origin: string = `https://127.0.0.1:${await webServer(t, redirect, true)}`
+  const { fetch } = await open(t)
+  const checksum = `sha256:${SHA256}`
+  for (const path of ['/direct', '/detour'])
+    await t.throwsAsync(fetch({ source: origin + path, checksum }), {
+      message: /without TLS, which answers with a \.torrent/,
+    })
+  t.is(announces, 0)
+  await t.notThrowsAsync(fetch({ source: `${origin}/image`, checksum }))
 })
 
 test('limits the download by the peer and by the import', async (t) => {
