@@ -57,8 +57,12 @@ export class GuestStream {
   used(bytes: number): void {
     this.#unreported += bytes
     if (this.#unreported < GUEST_WINDOW_BYTES / 4) return
-    this.control({ kind: 'read', bytes: this.#unreported })
-    this.#unreported = 0
+    // A sender of release 0.2.0 may exceed the window by one frame, but no acknowledgement may cover more than the window.
+    while (this.#unreported > 0) {
+      const part = Math.min(this.#unreported, GUEST_WINDOW_BYTES)
+      this.#unreported -= part
+      this.control({ kind: 'read', bytes: part })
+    }
   }
 
   control(message: Exclude<GuestFrame, { kind: 'data' }>): void {
@@ -92,9 +96,12 @@ export class GuestStream {
   }
 
   #pump(): void {
-    while (this.#inFlight < GUEST_WINDOW_BYTES) {
-      const next = this.#waiting.shift()
-      if (next === undefined) break
+    for (;;) {
+      const [next] = this.#waiting
+      // A frame waits until all of it fits, because a peer of release 0.2.0 exits if it has to acknowledge more than the
+      // window.
+      if (next === undefined || this.#inFlight + next.bytes.length > GUEST_WINDOW_BYTES) break
+      this.#waiting.shift()
       this.#inFlight += next.bytes.length
       const { bytes, isError } = next
       this.#link.send(guestFrame.encode({ kind: 'data', bytes, ...(isError && { isError }) }))

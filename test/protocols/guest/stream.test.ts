@@ -1,7 +1,7 @@
 /** A slow end of a console never has more on its way than it takes. */
 import test from 'ava'
 import { GUEST_DATA_BYTES_MAX, GUEST_WINDOW_BYTES } from '../../../protocols/limits.ts'
-import { guestFrame } from '../../../protocols/guest/messages.ts'
+import { type GuestFrame, guestFrame } from '../../../protocols/guest/messages.ts'
 import { GuestStream } from '../../../protocols/guest/stream.ts'
 
 test('data waits for what the other end has used, and the last frame follows all of it', (t) => {
@@ -44,4 +44,27 @@ test('a kind of frame that only a newer version knows changes nothing', (t) => {
   const frame = Buffer.from(guestFrame.encode({ kind: 'take' }))
   frame.write('talk', frame.indexOf('take'))
   t.notThrows(() => stream.receive(frame))
+})
+
+/** Returns a stream, and the frames that it has sent. */
+function recorded() {
+  const frames: GuestFrame[] = []
+  const send = (frame: Uint8Array): void => void frames.push(guestFrame.decode(frame))
+  return { frames, stream: new GuestStream({ send, close: () => {} }, { data: () => {} }) }
+}
+
+test('a frame that would exceed the window waits', (t) => {
+  const { frames, stream } = recorded()
+  stream.write(Buffer.alloc(1))
+  t.false(stream.write(Buffer.alloc(GUEST_WINDOW_BYTES)))
+  t.is(frames.length, GUEST_WINDOW_BYTES / GUEST_DATA_BYTES_MAX)
+})
+
+test('more than a window of data is acknowledged in several frames', (t) => {
+  const { frames, stream } = recorded()
+  stream.used(GUEST_WINDOW_BYTES + 5)
+  t.deepEqual(frames, [
+    { kind: 'read', bytes: GUEST_WINDOW_BYTES },
+    { kind: 'read', bytes: 5 },
+  ])
 })
