@@ -61,7 +61,7 @@ export function noteExit(
   // A guest that shuts itself down stays off, like a physical machine.
   if (why === 'shutdown' && isUnasked && !local.isPoweringOff && local.grant?.wanted === 'running')
     local.hasPoweredOff = true
-  // A kill that this peer did not ask for is a failure too. It may come from the host's out-of-memory killer.
+  // A kill that this peer did not ask for is a failure too.
   if (why === 'crashed' || (why === 'killed' && isUnasked && !host.isEnding)) {
     if (detail !== undefined) countCrash(local, ports.clock.nowMs())
     const cause = why === 'killed' ? 'a signal from outside ended the guest' : 'the guest crashed'

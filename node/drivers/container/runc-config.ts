@@ -2,6 +2,7 @@
  * Builds a container's config.json for runc, which defines its confinement. docs/reference/rules/containers.md
  * describes the same settings. The functions are pure.
  */
+import { OOM_SCORE } from '../../../protocols/limits.ts'
 import type { ContainerProcess } from '../../vm/container-process.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import type { MachineConfig } from '../guests.ts'
@@ -22,8 +23,6 @@ const TASKS_PER_CPU = 2_048
 const CPU_PERIOD_US = 100_000
 /** The cgroup v2 weight into which runc converts CPU_SHARES of groups.ts. */
 const CPU_WEIGHT = 10
-/** With this score the OOM killer picks a container's process before a storage daemon or the peer. */
-const OOM_SCORE = 200
 
 /** The capabilities of a container. They apply only inside its user namespace. */
 const CAPABILITIES =

@@ -26,6 +26,7 @@ import { qemuFailure, staleEpoch, wrongState } from '../common/failures.ts'
 import { Guest } from './guest.ts'
 import type { Probed } from './probe.ts'
 import { startFailure, startKeeper } from '../common/keeper.ts'
+import { raiseOomScore } from './out-of-memory.ts'
 import { launchOf } from './launch.ts'
 import {
   closeRecord,
@@ -123,6 +124,7 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
     const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
     const guest = new Guest({ folder, record, processes, onChange })
     if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)])) {
+      await raiseOomScore(processes.guest.pid)
       await guest.link.find()
       // A failure to write the TPM marker is ignored. The guest already runs, so a full disk must not fail its start.
       if (paths.tpm !== undefined) await markTpm(paths.tpm).catch(() => {})

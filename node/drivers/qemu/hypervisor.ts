@@ -55,6 +55,7 @@ import {
 import type { Stores } from '../../../storage/files/import/ingest.ts'
 import { expectedMemory, resumeGuest } from './saved-memory.ts'
 import { WorkInProgress } from '../common/work.ts'
+import { oomKillIn } from './out-of-memory.ts'
 import { HostQemu } from './host-qemu.ts'
 import { trafficOf } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
@@ -465,7 +466,9 @@ export class QemuHypervisor implements Guests<DiskFile> {
   async #reportExit(folder: MachineFolder, record: MachineRecord): Promise<void> {
     const status = await readExit(folder)
     const why = exitReason(status, status === 0 && (await wasTerminated(folder)))
-    const detail = why === 'shutdown' && (await failureIn(folder, record))
+    const detail =
+      (why === 'killed' && (await oomKillIn(folder))) ||
+      (why === 'shutdown' && (await failureIn(folder, record)))
     await this.devices.release(folder)
     await closeRecord(folder)
     void removeGroup(record.cgroup)
