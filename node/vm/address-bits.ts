@@ -2,7 +2,7 @@
  * Computes the number of physical address bits that a guest's CPU has from machine layout 3 on. Firmware puts devices
  * at the top of what the CPU claims, and a host with fewer bits cannot reach them. So a guest claims the fewest that
  * hold its memory and its devices: 36, which every host has, up to 28 GiB of memory, or up to 10 GiB with address space
- * for hot-plugged memory.
+ * for hot-plugged memory. A guest with a PCI device of its host gets more (node/drivers/qemu/layouts/five.ts).
  */
 import { memoryMaxMiB } from './growth.ts'
 import type { VmSpec } from './spec.ts'
@@ -14,7 +14,7 @@ const LOW_GIB = 4
  * The size of the address window for 64-bit devices, which follows the memory. UEFI firmware aligns the window to its
  * size.
  */
-const WINDOW_GIB = 32
+export const WINDOW_GIB = 32
 /**
  * The address range that AMD reserves below 1 TiB. If a guest's addresses would reach it, QEMU puts the guest's memory
  * above it.

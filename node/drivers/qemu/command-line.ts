@@ -52,7 +52,7 @@ export function commandLine(machine: QemuMachine, paths: MachinePaths, accelerat
     ['-name', `guest=${escaped(spec.name)}`],
     ['-uuid', uuidOf(vm)],
     ['-machine', [machineOf(archOf(spec), accelerator), ...firmwareOf(paths)].join(',')],
-    ['-cpu', cpuOf(spec, accelerator)],
+    ['-cpu', cpuOf(spec, accelerator, paths)],
     ['-smp', processorsOf(spec)],
     ['-m', memoryOf(spec)],
     ['-nodefaults', '-no-user-config'],
@@ -88,11 +88,12 @@ export const machineOf = (arch: Arch, accelerator: Accelerator): string =>
  */
 export const arm64Cpu = (accelerator: Accelerator): string => (accelerator === 'kvm' ? 'host' : 'cortex-a72')
 
-function cpuOf(spec: QemuMachine['spec'], accelerator: Accelerator): string {
+function cpuOf(spec: QemuMachine['spec'], accelerator: Accelerator, { pci }: MachinePaths): string {
   const { arch, cpuModel, machine = 1, os } = spec
   if (arch === 'arm64') return [BASE_MODEL, 'host'].includes(cpuModel) ? arm64Cpu(accelerator) : cpuModel
   return (
-    LAYOUTS[machine].cpu(spec, accelerator) + (os === 'windows' && accelerator === 'kvm' ? `,${HYPER_V}` : '')
+    LAYOUTS[machine].cpu(spec, accelerator, pci) +
+    (os === 'windows' && accelerator === 'kvm' ? `,${HYPER_V}` : '')
   )
 }
 

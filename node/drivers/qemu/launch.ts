@@ -72,7 +72,11 @@ export async function launchOf(
   const disks = await Promise.all(config.disks.map((disk) => withAccess(disk, program)))
   const start = {
     machine: { ...config, disks },
-    paths: { ...host.paths, ...(hasTaps && { taps: { hasVhost, hasQueues } }) },
+    paths: {
+      ...host.paths,
+      ...(hasTaps && { taps: { hasVhost, hasQueues } }),
+      ...(passed?.pci && { pci: passed.pci }),
+    },
   }
 
   const devices = [

@@ -34,6 +34,14 @@ export type ServedDisk = NonNullable<DiskFile['served']> & { readonly index: num
 
 export type Accelerator = 'kvm' | 'tcg'
 
+/** The address space of a guest that has PCI devices of its host (devices/address-space.ts). */
+export type PciSpace = {
+  /** The size of the window for 64-bit BARs. */
+  readonly windowGiB: number
+  /** The most address bits with which the devices work. */
+  readonly bitsMax: number
+}
+
 /** Files of this host that QEMU opens besides the disks. */
 export type MachinePaths = {
   /** Unix socket that QEMU creates for QMP. */
@@ -57,4 +65,6 @@ export type MachinePaths = {
    * the taps are multiqueue (card-queues.ts).
    */
   readonly taps?: { readonly hasVhost: boolean; readonly hasQueues?: boolean }
+  /** Present if the guest has PCI devices of this host. */
+  readonly pci?: PciSpace
 }

@@ -42,6 +42,18 @@ export function passedFor(
   }
 }
 
+const prepared = new WeakSet<Qmp>()
+
+/**
+ * Has QEMU load its module for USB devices of the host, even while no device is present. An upgrade of QEMU's package
+ * replaces that module, and a running QEMU refuses the module of another build.
+ */
+export async function loadUsbModule(qmp: Qmp): Promise<void> {
+  if (prepared.has(qmp)) return
+  await qmp.execute('device-list-properties', { typename: 'usb-host' })
+  prepared.add(qmp)
+}
+
 const children = z.array(z.object({ name: z.string() }))
 
 /**

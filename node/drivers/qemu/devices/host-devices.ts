@@ -24,9 +24,10 @@ import type { QemuMachine } from '../machine.ts'
 import { idle, turns } from '../../common/waits.ts'
 import { returnPci, returnUsb, takePci, VFIO } from './binding.ts'
 import { type Choice, choose, type Hardware, isPci, namesOfUsb, type PciFunction } from './choice.ts'
-import { passedFor, pluggedAt, plugUsb } from './guest-side.ts'
+import { pciSpaceOf } from './address-space.ts'
+import { loadUsbModule, passedFor, pluggedAt, plugUsb } from './guest-side.ts'
 import { CLAIM_FILE, type DeviceOptions, type Passed, type Running } from './terms.ts'
-import { driverOf, namesIn, readPci, readUsb, textOf, whyNeeded } from './sysfs.ts'
+import { attributesOf, driverOf, namesIn, readPci, readUsb, textOf, whyNeeded } from './sysfs.ts'
 
 /** The interval at which the host's devices are polled. A printer takes about as long to start. */
 const LOOK_MS = 2_000
@@ -99,7 +100,10 @@ export class HostDevices {
         await takePci(address).catch((error: unknown) => {
           throw qemuFailure(vm, `its host cannot hand over the PCI device ${address}: ${reasonOf(error)}`)
         })
-      return passedFor(pci, pci.length < claim.devices.length, spec.memoryMiB)
+      const passed = passedFor(pci, pci.length < claim.devices.length, spec.memoryMiB)
+      if (pci.length === 0) return passed
+      const attributes = await Promise.all(pci.map((functions) => Promise.all(functions.map(attributesOf))))
+      return { ...passed, pci: pciSpaceOf(attributes) }
     })
   }
 
@@ -187,6 +191,7 @@ export class HostDevices {
     const { qmp } = guest.process
     const { usb, why } = this.#choose(address, hardware)
     if (qmp === undefined) return why
+    await loadUsbModule(qmp)
     nodes[position] = (await pluggedAt(qmp, position, hardware.usb))?.node
     if (nodes[position] !== undefined) return undefined
     if (usb === undefined) return why

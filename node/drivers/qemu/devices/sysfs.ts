@@ -2,6 +2,7 @@
 import { constants } from 'node:fs'
 import { open, readdir, readFile, readlink, realpath } from 'node:fs/promises'
 import { basename } from 'node:path'
+import type { PciAttributes } from './address-space.ts'
 import type { Choice, PciFunction, UsbDevice } from './choice.ts'
 
 export const USB = '/sys/bus/usb'
@@ -56,6 +57,11 @@ export async function readPci(): Promise<PciFunction[]> {
   }
   return found
 }
+
+export const attributesOf = async ({ address }: PciFunction): Promise<PciAttributes> => ({
+  resource: await textOf(`${PCI}/devices/${address}/resource`),
+  iommu: await textOf(`${PCI}/devices/${address}/iommu/intel-iommu/cap`),
+})
 
 /**
  * Returns why the host itself needs a device, or undefined. PCI addresses shift when a card is added, so a name may

@@ -12,15 +12,7 @@ import { layoutTwo } from './two.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
 
 export const layoutThree = {
-  cpu(spec: QemuMachine['spec']): string {
-    const level = CPU_LEVELS.get(spec.cpuModel)?.map((feature) => `+${feature}`)
-    const model = level === undefined ? [layoutTwo.cpu(spec)] : [BASE_MODEL, ...level]
-    const bits = addressBitsOf(spec)
-    // Without host-phys-bits=off, the models `host` and `max` would use the host's address width under KVM, in spite of
-    // phys-bits.
-    const pinned = bits === undefined ? [] : ['host-phys-bits=off', `phys-bits=${bits}`]
-    return [...model, 'enforce', ...pinned].join(',')
-  },
+  cpu: (spec: QemuMachine['spec']): string => cpuWith(spec, pinnedBits),
 
   devices(machine: QemuMachine, paths: MachinePaths): string[] {
     return [
@@ -29,3 +21,17 @@ export const layoutThree = {
     ].flat()
   },
 }
+
+/** Returns the value of `-cpu`. `widthOf` gets the least address bits that the guest needs, and returns their options. */
+export function cpuWith(spec: QemuMachine['spec'], widthOf: (bits: number) => string[]): string {
+  const level = CPU_LEVELS.get(spec.cpuModel)?.map((feature) => `+${feature}`)
+  const model = level === undefined ? [layoutTwo.cpu(spec)] : [BASE_MODEL, ...level]
+  const bits = addressBitsOf(spec)
+  return [...model, 'enforce', ...(bits === undefined ? [] : widthOf(bits))].join(',')
+}
+
+/**
+ * Without host-phys-bits=off, the models `host` and `max` would use the host's address width under KVM, in spite of
+ * phys-bits.
+ */
+const pinnedBits = (bits: number): string[] => ['host-phys-bits=off', `phys-bits=${bits}`]

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import test from 'ava'
 import { queuesOn } from '../../../../node/drivers/qemu/card-queues.ts'
 import { commandLine } from '../../../../node/drivers/qemu/command-line.ts'
+import { pciSpaceOf } from '../../../../node/drivers/qemu/devices/address-space.ts'
 import type { MachinePaths, QemuMachine } from '../../../../node/drivers/qemu/machine.ts'
 import { macOf } from '../../../../node/vm/mac.ts'
 import { machineConfig, vmNumber } from './machines.ts'
@@ -218,4 +219,18 @@ test('user cards of layout 3 are in different subnets; those of layout 2 stay as
     /-netdev user,id=net0 .*-netdev user,id=net1,net=10\.0\.3\.0\/24,\S*hostfwd=/,
   )
   t.notRegex(third({ nics, machine: 2 }).join(' '), /,net=/)
+})
+
+test('from layout 5 on, a guest with a PCI device has the address bits of its host, and a window for the device', (t) => {
+  const lineOf = (machine: 4 | 5, last: string, iommu = ''): string => {
+    const resource = `0x0000006000000000 ${last} 0x000000000014220c`
+    return commandLine(later(machine), { ...all, pci: pciSpaceOf([[{ resource, iommu }]]) }, 'kvm').join(' ')
+  }
+  t.regex(
+    lineOf(5, '0x00000067ffffffff'),
+    /enforce,host-phys-bits=on,host-phys-bits-limit=46,.*X-PciMmio64Mb,string=65536/,
+  )
+  t.regex(lineOf(5, '0x00000067ffffffff', 'd2008c40660462'), /host-phys-bits-limit=39,/)
+  t.notRegex(lineOf(5, '0x0000006000003fff'), /X-PciMmio64Mb/)
+  t.is(lineOf(4, '0x00000067ffffffff'), commandLine(later(4), all, 'kvm').join(' '))
 })
