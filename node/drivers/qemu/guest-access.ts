@@ -33,10 +33,15 @@ const WATCH_MS = 200
  */
 const KEYS_BYTES_MAX = 4_096
 /**
- * The time that a guest gets to read pending console input after the last user has disconnected. The next user waits
- * meanwhile, because QEMU accepts only one connection.
+ * The time that a guest gets to read pending console input after the last user has disconnected. Half a MiB may be
+ * pending, which takes a minute at the speed of a real serial line.
  */
-const UNREAD_MS = 10_000
+const UNREAD_MS = 600_000
+/**
+ * The time that is left for pending input once the next user has come. That user waits, because QEMU accepts only one
+ * connection.
+ */
+const NEXT_USER_MS = 10_000
 /** The bounds of the interval at which the status of a command in a guest is polled. */
 const POLL_MS = { min: 30, max: 1_000 }
 /**
@@ -44,6 +49,9 @@ const POLL_MS = { min: 30, max: 1_000 }
  * answers in a few ms.
  */
 const ADDRESSES_MS = 1_000
+
+/** The closed console connections whose input the guest is still reading, by the path of the machine folder. */
+const unread = new Map<string, Socket>()
 
 export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
   const folderOf = (vm: VmId): MachineFolder => hypervisor.folderOf(vm)
@@ -131,6 +139,8 @@ export async function openConsole(
   vm: GuestVm,
   shown = (log: string): string => log,
 ): Promise<ConsoleWire> {
+  const earlier = unread.get(folder.path)
+  if (earlier !== undefined) setTimeout(() => earlier.destroy(), NEXT_USER_MS).unref()
   const socket = await connectTo(await deviceOf(folder, vm, 'console'))
   // The guest's output since connecting is in both the console's socket and the serial log, so the overlap is removed
   // below.
@@ -141,7 +151,7 @@ export async function openConsole(
     ...wire,
     recent,
     isReadOnly: false,
-    close: () => closeConsole(socket),
+    close: () => closeConsole(socket, folder),
     onData: (handler) =>
       wire.onData((bytes) => {
         handler(isFirst ? bytes.subarray(overlap(recent, bytes)) : bytes)
@@ -154,10 +164,15 @@ export async function openConsole(
  * Closes a console connection. QEMU drops input that the guest has not read when the connection closes. So after long
  * input only the sending side is closed, and QEMU closes the connection when it reaches the end.
  */
-function closeConsole(socket: Socket): void {
-  if (socket.bytesWritten <= KEYS_BYTES_MAX) return void socket.destroy()
-  socket.removeAllListeners('data').resume().end()
-  setTimeout(() => socket.destroy(), UNREAD_MS).unref()
+function closeConsole(socket: Socket, { path }: MachineFolder): void {
+  if (socket.destroyed || socket.bytesWritten <= KEYS_BYTES_MAX) return void socket.destroy()
+  socket.removeAllListeners('data').resume().end().unref()
+  const timer = setTimeout(() => socket.destroy(), UNREAD_MS).unref()
+  unread.set(path, socket)
+  socket.once('close', () => {
+    clearTimeout(timer)
+    if (unread.get(path) === socket) unread.delete(path)
+  })
 }
 
 /** Returns the length of the longest prefix of `next` that is also a suffix of `before`. */

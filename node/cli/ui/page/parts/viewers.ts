@@ -1,6 +1,7 @@
 /** Shows a guest's serial console in xterm.js, and its screen in noVNC. Both reconnect when the guest moves or restarts. */
 import type * as Fit from '@xterm/addon-fit'
 import type * as Xterm from '@xterm/xterm'
+import { type Keyboard, keystrokesOf } from '../../model/keyboards.ts'
 import type { Order } from '../../model/orders.ts'
 import { hangUp, LOST, startRun } from '../state/runs.ts'
 
@@ -31,7 +32,10 @@ export type Viewer = {
 const AGAIN = { pauseMs: 2_000, attemptsMax: 30 }
 /** The exit statuses after which a retry is useless: a usage error, denied access, and the end of `godwit ui`. */
 const FINAL = new Set<number | null>([2, 3, LOST])
-const KEYSYMS = { shift: 0xff_e1, enter: 0xff_0d }
+/** A paste is sent in parts of this size, because `godwit ui` closes a socket that gets too large a message. */
+const PASTE_BYTES = 64 * 1024
+/** The keysyms of the keys that give no character. */
+const KEYSYMS: Readonly<Record<string, number>> = { ShiftLeft: 0xff_e1, AltRight: 0xfe_03, Enter: 0xff_0d }
 /** The delay between typed keys. A guest drops keys that come faster. */
 const KEY_MS = 30
 
@@ -69,9 +73,11 @@ export async function showConsole({ glass, orderOf, signal }: Viewer): Promise<v
     ({ data }: MessageEvent<ArrayBuffer>) => terminal.write(new Uint8Array(data)),
     { signal },
   )
-  terminal.onData(
-    (text) => socket.readyState === WebSocket.OPEN && socket.send(new TextEncoder().encode(text)),
-  )
+  terminal.onData((text) => {
+    const bytes = new TextEncoder().encode(text)
+    for (let at = 0; at < bytes.length && socket.readyState === WebSocket.OPEN; at += PASTE_BYTES)
+      socket.send(bytes.subarray(at, at + PASTE_BYTES))
+  })
   signal.addEventListener('abort', () => {
     unsubscribe()
     hangUp(run)
@@ -114,16 +120,17 @@ export async function showScreen({ glass, isUp, onScreen, orderOf, say, signal }
   }
 }
 
-/** Types the text and Enter on the screen. It assumes that the guest has the US keyboard layout. */
-export async function typeOn(screen: Screen, text: string): Promise<void> {
-  for (const character of text) {
-    const isShifted = /[A-Z~!@#$%^&*()_+{}|:"<>?]/.test(character)
-    if (isShifted) screen.sendKey(KEYSYMS.shift, 'ShiftLeft', true)
-    screen.sendKey(character.codePointAt(0) ?? 0, null)
-    if (isShifted) screen.sendKey(KEYSYMS.shift, 'ShiftLeft', false)
-    await pause(KEY_MS)
-  }
-  screen.sendKey(KEYSYMS.enter, 'Enter')
+/** Types the text and Enter on the screen of a guest that has the given keyboard layout. */
+export async function typeOn(screen: Screen, text: string, keyboard: Keyboard): Promise<void> {
+  for (const character of text)
+    for (const codes of keystrokesOf(character, keyboard)) {
+      const send = (code: string, isDown: boolean): void =>
+        screen.sendKey(KEYSYMS[code] ?? character.charCodeAt(0), code, isDown)
+      for (const code of codes) send(code, true)
+      for (const code of codes.toReversed()) send(code, false)
+      await pause(KEY_MS)
+    }
+  screen.sendKey(KEYSYMS['Enter'] ?? 0, 'Enter')
   screen.focus()
 }
 

@@ -1,6 +1,7 @@
 /** The tabs with a guest's serial console and with its screen. */
 import { Maximize } from 'lucide-preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
+import { type Keyboard, KEYBOARDS, keystrokesOf } from '../../../model/keyboards.ts'
 import type { Order } from '../../../model/orders.ts'
 import { OrderLines } from '../../parts/command.tsx'
 import { type Screen, showConsole, showScreen, typeOn } from '../../parts/viewers.ts'
@@ -16,6 +17,9 @@ export function ConsoleTab({ isHidden, isScreen, vm }: { vm: Vm; isScreen: boole
   const [closed, setClosed] = useState<object>()
   const [said, say] = useState('')
   const [screen, onScreen] = useState<Screen>()
+  const [keyboard, chooseKeyboard] = useState<Keyboard>('US')
+  // A text waits for the text before it, so that their keys do not mix.
+  const typing = useRef(Promise.resolve())
   const orderOf = (): Order => ({
     command: 'vm console',
     values: { vm: placeOf(latest.current), vnc: isScreen, ...connection },
@@ -37,7 +41,12 @@ export function ConsoleTab({ isHidden, isScreen, vm }: { vm: Vm; isScreen: boole
   }
   const type = (key: string, field: HTMLInputElement): void => {
     if (key !== 'Enter' || screen === undefined) return
-    void typeOn(screen, field.value)
+    const text = field.value.normalize()
+    const missing = Array.from(text).find((character) => keystrokesOf(character, keyboard).length === 0)
+    if (missing !== undefined)
+      return say(`Nothing was typed, because the ${keyboard} keyboard has no ${missing}.`)
+    say('')
+    typing.current = typing.current.then(() => typeOn(screen, text, keyboard))
     field.value = ''
   }
   return (
@@ -64,6 +73,19 @@ export function ConsoleTab({ isHidden, isScreen, vm }: { vm: Vm; isScreen: boole
               placeholder="Text to type, then Enter"
               onKeyDown={({ currentTarget, key }) => type(key, currentTarget)}
             />
+            <select
+              class="input filter"
+              name="keyboard"
+              aria-label="Keyboard layout of the guest"
+              value={keyboard}
+              onInput={({ currentTarget }) => chooseKeyboard(currentTarget.value as Keyboard)}
+            >
+              {KEYBOARDS.map((each) => (
+                <option key={each} value={each}>
+                  {each} keyboard
+                </option>
+              ))}
+            </select>
             <button class="button" onClick={() => screen?.sendCtrlAltDel()}>
               Ctrl-Alt-Del
             </button>
