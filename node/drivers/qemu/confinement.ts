@@ -29,6 +29,7 @@ import {
   symlink,
 } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
+import { isOnNfs } from '../../../storage/files/system/nfs-placeholders.ts'
 import { forwardsOf } from '../../vm/forwards.ts'
 import { type Confinement, type MachineFolder, socketFolder } from '../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine, ServedDisk } from './machine.ts'
@@ -169,7 +170,7 @@ export async function confineServer(
   const user = userOf(await realpath(folder.path))
   try {
     for (const path of own) await giveTo(path, user, user, 0o600)
-    for (const path of bases) await giveTo(path, 0, IDS.first, 0o640)
+    for (const path of bases) await shareWithGuests(path, 0o640)
     await emptyFolder(lent, user, 0o750)
   } catch (error) {
     whyNotGiven(error)
@@ -296,6 +297,16 @@ async function giveTo(path: string, user: number, group: number, mode: number): 
     throw Object.assign(new Error(`${path} keeps its owner`), { code: 'ENOTSUP' })
 }
 
+/**
+ * Gives the group of all guests access to a file. That group is a supplementary one, which an NFS server with
+ * `manage-gids`, as Debian's has, ignores. So on NFS all users get the group's rights. The folders above the file still
+ * admit only root, and a guest reaches the file only through its own mounts.
+ */
+async function shareWithGuests(path: string, mode: number): Promise<void> {
+  const forOthers = (await isOnNfs(path)) ? (mode & 0o070) >> 3 : 0
+  await giveTo(path, 0, IDS.first, mode | forOthers)
+}
+
 async function tpmViews({ tpm }: MachinePaths, user: number): Promise<Shown[]> {
   if (tpm === undefined) return []
   await giveTo(tpm, user, user, 0o700)
@@ -320,7 +331,7 @@ async function baseViews(confinement: Confinement, { disks }: QemuMachine): Prom
     if (format === 'qcow2') bases.push(...(await chainUnder(path)))
   }
   for (const base of present(bases)) {
-    await giveTo(base, 0, IDS.first, 0o640)
+    await shareWithGuests(base, 0o640)
     if (views.some(({ to }) => to === dirname(base)))
       await linkTo(base, join(confinement.lent, basename(base)))
     else views.push(shown('file', base))
@@ -354,7 +365,7 @@ export async function lendBase(confinement: Confinement, disk: ServedDisk): Prom
   for (const [path, at, mode] of links) {
     const [found, lent] = await Promise.all([path, at].map((each) => lstat(each).catch(() => undefined)))
     if (found === undefined || found.ino === lent?.ino) continue
-    await giveTo(path, 0, IDS.first, mode)
+    await shareWithGuests(path, mode)
     await linkTo(path, at)
   }
 }
@@ -374,7 +385,7 @@ export async function lendFile(
 ): Promise<void> {
   if (confinement === undefined) return void (await open(path))
   const at = join(confinement.lent, basename(path))
-  if (how === 'to read') await giveTo(path, 0, IDS.first, 0o640)
+  if (how === 'to read') await shareWithGuests(path, 0o640)
   else await giveTo(path, confinement.user, confinement.user, 0o600)
   await linkTo(path, at)
   try {

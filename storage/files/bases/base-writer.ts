@@ -29,6 +29,7 @@ import { HeldFiles } from '../in-place/held-files.ts'
 import { frameIn, HEADER_BYTES } from '../chunks/segment-frame.ts'
 import { pathOf } from '../chunks/segment-homes.ts'
 import { writeAt } from '../system/full-writes.ts'
+import { isDeleted } from '../system/nfs-placeholders.ts'
 
 export type BaseOrder = DiskSize & {
   /** The number of chunks that are not all zeros. */
@@ -158,8 +159,8 @@ export class BaseWriter {
     return into
   }
 
-  async isDeleted(): Promise<boolean> {
-    return (await this.#file.stat()).nlink === 0
+  isDeleted(): Promise<boolean> {
+    return isDeleted(this.#file)
   }
 
   /**

@@ -16,15 +16,17 @@
  * - A file in a folder that is not attached, or in a pool that is unavailable, counts as absent and not as damaged.
  */
 import { randomInt } from 'node:crypto'
+import type { Stats } from 'node:fs'
 import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { Extent } from '../../images/image-reader.ts'
 import { readAt, type ReadPart } from '../system/bad-sectors.ts'
 import { syncFolder } from '../system/durable.ts'
 import { isSameFile } from '../system/same-file.ts'
-import { punchHoles, roomOf } from '../system/sparse-files.ts'
+import { discardExtents, roomOf } from '../system/sparse-files.ts'
 import { ALWAYS_THERE, type Mount } from '../system/mount.ts'
+import { placeholdersBelow, placeholdersOf } from '../system/nfs-placeholders.ts'
 import { OverlayFile } from './overlay-file.ts'
 
 const NAME = /^(\d+)\.(?:raw|on-(\d+)\.qcow2)$/
@@ -187,16 +189,40 @@ export class HeldFiles {
    */
   async orphans(): Promise<Orphan[]> {
     const orphans: Orphan[] = []
+    const placeholders = new Map<string, string[]>()
     for (const file of this.#present()) {
-      const mount = this.mountOf(file)
-      const found = await mount
-        .read(() => stat(file.path))
-        .catch((error: NodeJS.ErrnoException) => (mount.isAway ? undefined : ifMissing(undefined)(error)))
+      const found = await this.#statWithNames(file, placeholders)
       const isPinned = this.#pins.values().some(({ number }) => number === file.number)
-      if (found?.nlink === 1 && !isPinned) orphans.push({ ...file, bytes: roomOf(found) })
+      if (found?.names === 1 && !isPinned) orphans.push({ ...file, bytes: roomOf(found.stats) })
     }
     this.orphanBytes = orphans.reduce((sum, { bytes }) => sum + bytes, 0)
     return orphans.toSorted((a, b) => Number(a.under === undefined) - Number(b.under === undefined))
+  }
+
+  async hasOtherName(file: HeldFile): Promise<boolean> {
+    return ((await this.#statWithNames(file, new Map()))?.names ?? 0) > 1
+  }
+
+  /**
+   * Reads a file's status, and counts its names without the placeholders of NFS. A confined guest has its first overlay
+   * as a bind mount, so that overlay keeps a placeholder for as long as the guest runs.
+   * @param listed The placeholders around each folder of the store, as far as the caller has listed them already.
+   * @returns Undefined if the file is absent.
+   */
+  async #statWithNames(
+    { folder, path }: HeldFile,
+    listed: Map<string, string[]>,
+  ): Promise<{ stats: Stats; names: number } | undefined> {
+    const mount = this.mountOf({ folder })
+    const read = async (): Promise<{ stats: Stats; names: number }> => {
+      const placeholders = listed.get(folder) ?? (await placeholdersBelow(dirname(folder)))
+      listed.set(folder, placeholders)
+      const stats = await stat(path)
+      return { stats, names: stats.nlink - (await placeholdersOf(path, placeholders)) }
+    }
+    return mount
+      .read(read)
+      .catch((error: NodeJS.ErrnoException) => (mount.isAway ? undefined : ifMissing(undefined)(error)))
   }
 
   /** Deletes the store's link to a file. The caller must ensure that no chunk needs the file. */
@@ -254,7 +280,7 @@ function throwUnlessDamage(error: unknown): void {
  * whole file is removed.
  */
 const punchUnlessOpen = (path: string, holes: readonly Extent[]): Promise<void> =>
-  punchHoles(path, holes, 'on').catch(() => {})
+  discardExtents(path, holes, 'on').catch(() => {})
 
 const ifMissing =
   <T>(value: T) =>

@@ -12,7 +12,7 @@
 import type { Stats } from 'node:fs'
 import { type FileHandle, open, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { roomOf } from '../../../../../storage/files/system/sparse-files.ts'
+import { hasSparseFiles, roomOf } from '../../../../../storage/files/system/sparse-files.ts'
 import { chunkCount, type Manifest, nextContent } from '../../../../../storage/images/manifest.ts'
 import { spareBytes } from '../../../common/host-files.ts'
 import { writeAt } from '../../../../../storage/files/system/full-writes.ts'
@@ -38,8 +38,6 @@ const FIRST_TABLES = 4
  * disk space.
  */
 const SPARE_SHARE = 1 / 16
-/** The amount by which a file is extended to test whether its file system supports sparse files. */
-const TRIAL_BYTES = 4 * 1024 ** 2
 
 /**
  * Preallocates the qcow2 L2 tables for those parts of the disk in which `content` has data. The file is not synced.
@@ -52,7 +50,8 @@ export async function addTables(path: string, bytes: number, content: Manifest):
   if (tables.length * CLUSTER_BYTES > SPARE_SHARE * (await spareBytes(dirname(path)))) return
   await using file = await open(path, 'r+')
   const used = Math.ceil((await file.stat()).size / CLUSTER_BYTES)
-  if (!(await hasHoles(file))) return
+  // Without sparse files the clusters would take their full size.
+  if (!(await hasSparseFiles(file))) return
 
   const entriesOf = (table: number): number =>
     Math.min(TABLE_ENTRIES, Math.ceil(bytes / CLUSTER_BYTES) - table * TABLE_ENTRIES)
@@ -105,15 +104,6 @@ function tablesFor(bytes: number, content: Manifest): number[] {
     tables.push(table)
   }
   return tables
-}
-
-/** Tells whether the file system has holes. Without them, as on exFAT, the clusters would take their full size. */
-async function hasHoles(file: FileHandle): Promise<boolean> {
-  const { size } = await file.stat()
-  await file.truncate(size + TRIAL_BYTES)
-  const { blocks } = await file.stat()
-  await file.truncate(size)
-  return roomOf({ blocks }) < TRIAL_BYTES
 }
 
 /** Returns table entries that point to `count` consecutive clusters of the file, starting at cluster `first`. */

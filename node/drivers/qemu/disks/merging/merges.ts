@@ -13,13 +13,13 @@
  * - A part of the frozen overlay is dropped only after the guest's QEMU has opened the base at its full size. QEMU
  *   reads the size of a file once, and answers with zeros past that size.
  */
-import { open, rename, rm, stat } from 'node:fs/promises'
+import { open, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../../../../protocols/ids.ts'
 import { must } from '../../../../../protocols/outcome.ts'
 import { exists, syncFolder } from '../../../../../storage/files/system/durable.ts'
-import { copySparse, punchHoles } from '../../../../../storage/files/system/sparse-files.ts'
+import { copySparse, discardExtents } from '../../../../../storage/files/system/sparse-files.ts'
 import type { HeldFile } from '../../../../../storage/files/in-place/held-files.ts'
 import type { Located } from '../../../../../storage/files/in-place/in-place.ts'
 import { materialise } from '../../../../../storage/files/export/export.ts'
@@ -343,7 +343,7 @@ export class Merge {
             if (writer !== undefined && start === 0) await relink(writer, slot, paths.frozen, paths.base)
             const unused = await overlay.drop({ start, length: end - start })
             if (writer !== undefined) await relink(writer, slot, paths.frozen, paths.base)
-            await punchHoles(paths.frozen, unused, 'off')
+            await discardExtents(paths.frozen, unused, 'off')
           })
           // The sync is needed because some file systems reuse freed blocks only after their journal is written.
           await syncFolder(paths.frozen)
@@ -365,9 +365,9 @@ export class Merge {
     await unlessAborted(signal, held.freeSpace())
     const why =
       'this overlay has a hard link that Godwit has not made, and no merge of its disk ends until that link is deleted'
-    for (const { path } of earlier())
-      if (((await stat(path).catch(() => undefined))?.nlink ?? 0) > 1)
-        throw new GodwitError({ code: 'IO', path, why })
+    for (const file of earlier())
+      if (await held.stores.chunks.files.hasOtherName(file))
+        throw new GodwitError({ code: 'IO', path: file.path, why })
   }
 
   /**
