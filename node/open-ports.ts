@@ -149,6 +149,10 @@ async function openAll(
   const note = (text: string): void => events.record('host-note', { peer: identity.peerName, text })
   const alertTargets = await targetsOf(config.alerts)
   const checks = await hostChecksOf(config, events, identity.peerName)
+  for (const pool of pools)
+    pool.followLacks((lacks) =>
+      events.record('pool-limited', { peer: identity.peerName, pool: pool.name, lacks: lacks.join() }),
+    )
   if (checks !== undefined) closers.push(checks.close)
   const traces =
     config.traces.endpoint === 'off'

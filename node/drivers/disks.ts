@@ -215,6 +215,8 @@ export type PoolState = {
    * an operator has yet to create to confirm this.
    */
   readonly shares?: { readonly with: string; readonly mark: string }
+  /** Set if the pool's file system lacks features that Godwit needs. These are keys of protocols/pools.ts. */
+  readonly lacks?: readonly string[]
   /**
    * Set while the pool is unavailable. `why` follows the pool's name in a sentence, as `is missing` does. An operator
    * deletes `link` to give the pool up.

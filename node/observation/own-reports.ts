@@ -19,6 +19,7 @@ import type {
   PoolFault,
   Sample,
   StoreDamage,
+  LimitedPool,
   UnmountedPool,
   WriteFault,
 } from '../../protocols/telemetry/messages.ts'
@@ -98,6 +99,7 @@ export function ownSample(
     ...withUnknownFolder(drivers.disks.unknownFolder?.()),
     ...withPoolFault(poolFaultOf(drivers, vms)),
     ...withUnmountedPool(unmountedPoolOf(drivers)),
+    ...withLimitedPool(limitedPoolOf(drivers)),
     ...withDamage(damage()),
     ...withFailedChecks(host.failedChecks?.()),
     ...measured,
@@ -153,6 +155,14 @@ export const withUnmountedPool = (
 export function unmountedPoolOf({ disks }: Pick<Drivers, 'disks'>): UnmountedPool | undefined {
   const pool = disks.pools?.().find(({ away, shares }) => away === undefined && Boolean(shares?.mark))
   return pool?.shares && { pool: pool.name, path: pool.path, ...pool.shares }
+}
+
+export const withLimitedPool = (limitedPool: LimitedPool | undefined): { limitedPool?: LimitedPool } =>
+  limitedPool === undefined ? {} : { limitedPool }
+
+export function limitedPoolOf({ disks }: Pick<Drivers, 'disks'>): LimitedPool | undefined {
+  const pool = disks.pools?.().find(({ away, lacks }) => away === undefined && lacks !== undefined)
+  return pool?.lacks && { pool: pool.name, path: pool.path, lacks: [...pool.lacks] }
 }
 
 export const withDamage = (damage: StoreDamage | undefined): { damage?: StoreDamage } =>
@@ -238,6 +248,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     it.writeFault?.kind,
     ...(it.poolFault === undefined ? [] : [it.poolFault.pool, it.poolFault.link]),
     ...(it.unmountedPool === undefined ? [] : [it.unmountedPool.pool]),
+    ...(it.limitedPool === undefined ? [] : [it.limitedPool]),
     ...(it.damage === undefined ? [] : [it.damage.vms, it.damage.others, it.damage.points[0]]),
     diskAlarms(it, site.wallMs ?? 0),
     ...(it.failedChecks ?? []),
@@ -409,6 +420,7 @@ export function ownDigest(
           ...withWriteFault(sample.writeFault),
           ...withPoolFault(sample.poolFault),
           ...withUnmountedPool(sample.unmountedPool),
+          ...withLimitedPool(sample.limitedPool),
           ...withDamage(sample.damage),
           ...withFailedChecks(sample.failedChecks),
         }),

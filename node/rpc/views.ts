@@ -100,6 +100,10 @@ export const peerView = z.object({
     .object({ pool: z.string(), path: z.string(), with: z.string(), mark: z.string() })
     .optional()
     .describe('a pool on the file system of another one, and the file that would say that this is meant'),
+  limitedPool: z
+    .object({ pool: z.string(), path: z.string(), lacks: z.array(z.string()) })
+    .optional()
+    .describe('a pool whose file system lacks locks, hard-links, sparse-files, hole-punching or owners'),
   damage: z
     .object({
       vms: z.array(z.string()),

@@ -147,6 +147,9 @@ const poolFault = record({
  */
 const unmountedPool = record({ pool: text(32), path: clipped(400), with: text(32), mark: clipped(400) })
 
+/** A host's first pool whose file system lacks features that Godwit needs (protocols/pools.ts). */
+const limitedPool = record({ pool: text(32), path: clipped(400), lacks: looseList(text(32), 16) })
+
 /**
  * The VMs and recovery points that need chunks which are damaged on the host's disk. `point` is a snapshot's name, or
  * else the recovery point's id. `others` lists images and other users of those chunks.
@@ -180,6 +183,7 @@ const hostFaults = {
   writeFault: optional(writeFault),
   poolFault: optional(poolFault),
   unmountedPool: optional(unmountedPool),
+  limitedPool: optional(limitedPool),
   damage: optional(damage),
   failedChecks: optional(failedChecks),
   bug: optional(bug),
@@ -453,6 +457,7 @@ export type Sample = ReturnType<typeof sample.decode>
 export type Digest = ReturnType<typeof digest.decode>
 export type WriteFault = Of<typeof writeFault>
 export type PoolFault = Of<typeof poolFault>
+export type LimitedPool = Of<typeof limitedPool>
 export type UnmountedPool = Of<typeof unmountedPool>
 export type StoreDamage = Of<typeof damage>
 export type FailedCheck = Of<typeof failedCheck>

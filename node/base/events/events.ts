@@ -5,6 +5,7 @@
  */
 import type { Level } from '../log.ts'
 import { many } from '../../../protocols/plural.ts'
+import { describeLacks } from '../../../protocols/pools.ts'
 
 type Values = Readonly<Record<string, string | number>>
 export type Row<P> = {
@@ -587,6 +588,13 @@ export const EVENTS = {
     'host',
     'peer',
     ({ check }) => `its check ${check} passes again`,
+  ),
+  'pool-limited': row<{ peer: string; pool: string; lacks: string }>(
+    'warn',
+    'host',
+    'peer',
+    ({ lacks, pool }) =>
+      `the file system of its pool ${pool} lacks features. ${describeLacks(lacks.split(','))}`,
   ),
   'host-note': worded('info', 'host', 'peer', 'guests have no control group: …'),
   'store-note': worded('info', 'store', 'subject', 'the disk has changed 3 chunks, of 1 image'),

@@ -11,7 +11,9 @@
  *
  *   away ──a probe succeeds: load the pool, once──▶ present ──its folder is gone, or a probe fails or takes `hangMs`──▶ away
  *
- * Invariant: no call on a pool is synchronous, and one probe runs at a time. So a pool that hangs blocks a bounded
+ * After its first probe, and after each new mount, a pool gets a *trial* of what its file system can do (pool-trial.ts).
+ *
+ * Invariant: no call on a pool is synchronous, and one probe and one trial run at a time. So a pool that hangs blocks a bounded
  * number of threads.
  */
 import { randomBytes } from 'node:crypto'
@@ -19,12 +21,14 @@ import { mkdir, readdir, readlink, rename, rm, statfs, symlink } from 'node:fs/p
 import { basename, dirname, join } from 'node:path'
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import { DEFAULT_POOL, POOL_COVERED } from '../../../protocols/pools.ts'
+import { DEFAULT_POOL, POOL_COVERED, type PoolNeed } from '../../../protocols/pools.ts'
 import { exists, syncFolder, writeWhole } from '../../../storage/files/system/durable.ts'
 import type { Mount } from '../../../storage/files/system/mount.ts'
+import { deleteLeftPlaceholders } from '../../../storage/files/system/nfs-placeholders.ts'
 import type { PoolState } from '../disks.ts'
 import { fileSystemOf } from './file-system.ts'
 import { readJson } from './host-files.ts'
+import { lacksOf } from './pool-trial.ts'
 import { idle, pacedTurns, turns, unlessAborted } from './waits.ts'
 import { writeProbe } from '../../../storage/files/system/write-probe.ts'
 import { because, type Reason } from '../../../protocols/causes.ts'
@@ -40,6 +44,8 @@ const TIMES = { lookMs: 10_000, hangMs: 30_000, startMs: 10_000 }
  */
 const READS_MAX = 8
 const READ_TURN_MS = 24 * 3_600_000
+/** A pool that lacks something is tried again after this time, because its server can change without a new mount. */
+const RETRIAL_MS = 600_000
 
 const recordSchema = z.object({
   totalBytes: z.number(),
@@ -125,6 +131,10 @@ export class Pool implements Mount {
   #present = new AbortController()
   #looking: Promise<void> | undefined
   #measuring: Promise<void> | undefined
+  #trying: Promise<void> | undefined
+  /** The result of the last trial that has ended, and the file system on which it ran. */
+  #trial: { lacks: readonly PoolNeed[]; fileSystem: string | undefined; atMs: number } | undefined
+  #onLacks: ((lacks: readonly PoolNeed[]) => void) | undefined
   #hasChunks = false
   /** The pool's record as it was when this peer started. */
   readonly #atStart: PoolRecord | undefined
@@ -178,7 +188,7 @@ export class Pool implements Mount {
     this.#load = load
     // Two probes of the storage pool may be needed, because the first may have begun before `load` was set.
     for (let looks = 0; looks < 2 && this.#load === load && !this.isUnknown; looks++)
-      await this.#lookBriefly()
+      await this.#waitBriefly(this.#look())
   }
 
   refuseAway(): void {
@@ -252,7 +262,18 @@ export class Pool implements Mount {
       ...used,
       ...away,
       ...shares,
+      ...(this.#lacks.length > 0 && { lacks: this.#lacks }),
     }
+  }
+
+  get #lacks(): readonly PoolNeed[] {
+    return this.#trial?.lacks ?? []
+  }
+
+  /** Calls `report` with what the pool's file system lacks, now and whenever a trial finds other lacks. */
+  followLacks(report: (lacks: readonly PoolNeed[]) => void): void {
+    this.#onLacks = report
+    if (this.#lacks.length > 0) report(this.#lacks)
   }
 
   /**
@@ -286,9 +307,9 @@ export class Pool implements Mount {
     })
   }
 
-  /** Starts probing the pool periodically. Resolves after the first probe, or after `startMs`. */
+  /** Starts probing the pool periodically. Resolves after the first probe and trial, or after `startMs`. */
   async watch(): Promise<void> {
-    await this.#lookBriefly()
+    await this.#waitBriefly(this.#look().then(() => this.#trying))
     const { signal } = this.#closing
     const again = async (): Promise<void> => {
       while ((await idle(this.#terms.times.lookMs, signal), !signal.aborted)) await this.#look()
@@ -300,10 +321,10 @@ export class Pool implements Mount {
     this.#closing.abort()
   }
 
-  async #lookBriefly(): Promise<void> {
+  async #waitBriefly(work: Promise<void>): Promise<void> {
     const ended = new AbortController()
     const late = setTimeout(() => ended.abort(), this.#terms.times.startMs)
-    await unlessAborted(ended.signal, this.#look()).catch(() => {})
+    await unlessAborted(ended.signal, work).catch(() => {})
     clearTimeout(late)
   }
 
@@ -321,6 +342,10 @@ export class Pool implements Mount {
     await this.#probe().finally(() => clearTimeout(late))
     this.#fault = undefined
     if (this.#present.signal.aborted) this.#present = new AbortController()
+    // A trial that fails is repeated after the next probe. One that hangs must not hold up the probes.
+    this.#trying ??= this.#tryIfDue()
+      .catch(() => {})
+      .finally(() => (this.#trying = undefined))
     const load = this.#load
     await load?.()
     if (this.#load === load) this.#load = undefined
@@ -342,6 +367,18 @@ export class Pool implements Mount {
     await rename(`${link}.new`, link)
     await syncFolder(dirname(link))
     this.#terms.known = folder
+  }
+
+  async #tryIfDue(): Promise<void> {
+    const { fileSystems, isNamed, name, times } = this.#terms
+    const fileSystem = fileSystems.get(name)
+    const last = this.#trial
+    const isOld = this.#lacks.length > 0 && performance.now() - (last?.atMs ?? 0) >= RETRIAL_MS
+    if (!isNamed || (last !== undefined && last.fileSystem === fileSystem && !isOld)) return
+    await deleteLeftPlaceholders(this.folder)
+    const lacks = await lacksOf(this.folder, times.hangMs)
+    this.#trial = { lacks, fileSystem, atMs: performance.now() }
+    if (lacks.length > 0 && lacks.join() !== last?.lacks.join()) this.#onLacks?.(lacks)
   }
 
   async #lookAtFileSystem(): Promise<void> {

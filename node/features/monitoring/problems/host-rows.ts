@@ -1,5 +1,5 @@
 /** Defines the problems of hosts: unreachable hosts, disks, hardware, hypervisors and networks. */
-import { DEFAULT_POOL } from '../../../../protocols/pools.ts'
+import { DEFAULT_POOL, describeLacks } from '../../../../protocols/pools.ts'
 import { listed } from '../../../base/text.ts'
 import { DISK_ALARMS } from '../../../observation/history/disk-trend.ts'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
@@ -230,6 +230,14 @@ export const HOST_ROWS = {
       const shared = other === DEFAULT_POOL ? 'the data folder' : `pool ${other}`
       return `Pool ${pool} of ${name}, ${path}, is on the same file system as ${shared}, so it adds no room. Is its disk mounted? If not, mount it and restart the peer before you put data into the pool. If this is meant, create the empty file ${mark}.`
     },
+    ...remedy(forMissingPool),
+  }),
+  'limited-pool': row<PeerView>({
+    level: 'watch',
+    of: ({ peers }) => peers.filter((peer) => peer.limitedPool !== undefined && !isOut(peer)),
+    title: (peers) => `The file system of a pool lacks features on ${placesOf(peers)}`,
+    text: ([{ name, limitedPool }]) =>
+      `Pool ${limitedPool?.pool} of ${name} is at ${limitedPool?.path}. ${describeLacks(limitedPool?.lacks ?? [])}`,
     ...remedy(forMissingPool),
   }),
   'host-check': row<PeerView>({

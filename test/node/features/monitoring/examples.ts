@@ -167,6 +167,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       mark: '/var/lib/godwit/pools/bulk.shared',
     },
   }),
+  'limited-pool': peer({ limitedPool: { pool: 'nas', path: '/mnt/nas', lacks: ['hole-punching'] } }),
   'host-check': peer({ failedChecks: [{ name: 'ups', state: 'warning', why: 'it runs on its battery' }] }),
   'drained-host': peer({ draining: true }),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),

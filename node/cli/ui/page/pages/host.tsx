@@ -122,6 +122,7 @@ function Checks({ peer }: { peer: PeerView }) {
     damage,
     failedChecks = [],
     lacksKvm,
+    limitedPool,
     poolFault,
     routerFault,
     unknownDisksFolder,
@@ -133,6 +134,7 @@ function Checks({ peer }: { peer: PeerView }) {
     writeFault && `The host cannot write to its data folder: ${writeFault.why}`,
     poolFault && `The pool ${poolFault.pool}: ${poolFault.why}`,
     unmountedPool && `No disk of its own is mounted for the pool ${unmountedPool.pool}.`,
+    limitedPool && `The file system of the pool ${limitedPool.pool} lacks ${limitedPool.lacks.join(', ')}.`,
     unknownDisksFolder && `${unknownDisksFolder} is not the folder that had the disks of its VMs.`,
     damage &&
       `Its disk has damaged data of ${many(damage.vmsTotal, 'VM')} and ${many(damage.pointsTotal, 'recovery point')}.`,
