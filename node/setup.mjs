@@ -5,6 +5,7 @@
  *
  * With `--packages` it installs only npm packages, because type checks and simulations run without QEMU. `--long` adds
  * the tools that only drills and benchmarks need, and `--disks` the tools that `npm run faults -- disks` needs.
+ * `--nfs` adds the tools for that command's option of the same name.
  *
  * It exits with 0, or with 2 and one line on stderr that says what to install.
  */
@@ -68,6 +69,13 @@ const TOOLS = [
         ['upsd', 'nut-server'],
         ['/usr/lib/nagios/plugins/check_ups', 'monitoring-plugins-basic'],
         ['qemu-system-aarch64', 'qemu-system-arm'],
+        ...(process.arch === 'x64' ? [['linux.uml', 'user-mode-linux']] : []),
+      ]
+    : []),
+  ...(process.argv.includes('--nfs')
+    ? [
+        ['linux.uml', 'user-mode-linux'],
+        ['mmdebstrap', 'mmdebstrap'],
       ]
     : []),
   ...(process.argv.includes('--disks')

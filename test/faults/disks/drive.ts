@@ -36,6 +36,11 @@ export class Drive {
     this.#image = `${folder}.raw`
   }
 
+  /** The path at which its host sees it. */
+  get mountPoint(): string {
+    return this.folder
+  }
+
   get freeMiB(): number {
     const { bavail, bsize } = statfsSync(this.folder)
     return (bavail * bsize) / MIB

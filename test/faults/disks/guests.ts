@@ -54,12 +54,16 @@ export function somePlace(
   return world.dice.pick(places.filter(({ host, pool }) => fits(host.drives[pool].fileSystem)))
 }
 
+/** A run with a NAS is slow, so all its new guests go there. */
+const somePool = ({ dice }: World, { plan }: Host): Pool =>
+  plan.hasNas ? 'bulk' : dice.pick(['default', 'bulk'])
+
 type Wishes = { readonly host?: Host; readonly pool?: Pool; readonly image?: string }
 
 /** Its disk is larger than its image, so that its guest writes past the end of its base. */
 export async function createVm(world: World, wishes: Wishes = {}): Promise<Guest> {
   const { dice, images, tier } = world
-  const { host = dice.pick(world.harbour), pool = dice.pick(['default', 'bulk']) } = wishes
+  const { host = dice.pick(world.harbour), pool = somePool(world, host) } = wishes
   const image = wishes.image ?? (await importImage(world))
   const mib = Math.max(tier.mergeMiB * (3 + dice.below(2)), Math.ceil((images.get(image)?.length ?? 0) / MIB))
   const name = world.newName('vm')
@@ -85,7 +89,7 @@ export async function createContainer(
   const volumeName = volume?.name ?? world.newName('volume')
   if (volume === undefined)
     await world.type(`volume create ${volumeName} --size ${4 * world.tier.mergeMiB + 32}MiB`)
-  const place = `--host ${host.name} --pool ${world.dice.pick(['default', 'bulk'])}`
+  const place = `--host ${host.name} --pool ${somePool(world, host)}`
   await world.type(
     `run ${name} --image ${CONTAINER_IMAGE} --volume ${volumeName}:${VOLUME_PATH} --disk-size 64MiB --memory 256MiB ${place}`,
   )

@@ -10,6 +10,7 @@ import type { Lab } from '../../lab/lab.ts'
 import { signalAll } from '../../lab/namespaces.ts'
 import { Drive, shell } from './drive.ts'
 import type { HostPlan, Tier } from './layout.ts'
+import { NasDrive } from './nas-drive.ts'
 
 /** All hosts are on one LAN, whatever their site: a slow link would only cost CPU. */
 export const LAN = 'lan'
@@ -38,10 +39,11 @@ export class Host {
   }
 
   static async make(mesh: Mesh, lab: Lab, plan: HostPlan, tier: Tier): Promise<Host> {
-    const { checkout, fileSystems, name, site } = plan
+    const { checkout, fileSystems, hasNas, name, site } = plan
+    const bulk = join(mesh.folder, `${name}-bulk`)
     const drives = {
       default: new Drive(join(mesh.folder, name), fileSystems.default, tier.driveMiB),
-      bulk: new Drive(join(mesh.folder, `${name}-bulk`), fileSystems.bulk, tier.driveMiB),
+      bulk: hasNas ? new NasDrive(bulk, tier.driveMiB) : new Drive(bulk, fileSystems.bulk, tier.driveMiB),
     }
     const namespace = lab.exec(LAN, name).at(-1) as string
     const peer = await mesh.peer(name, site, {
@@ -57,7 +59,7 @@ export class Host {
     const store = JSON.stringify(storeSettings(plan, tier, join(mesh.folder, 'store.key')))
     const config = readFileSync(peer.config, 'utf8').replace('capacity: {', '$& pools: { bulk: 64GiB },')
     writeFileSync(peer.config, config)
-    appendFileSync(peer.config, `pools: { bulk: ${drives.bulk.folder} }\nstore: ${store}\n`)
+    appendFileSync(peer.config, `pools: { bulk: ${drives.bulk.mountPoint} }\nstore: ${store}\n`)
     return new Host(mesh, plan, peer, drives, namespace)
   }
 

@@ -27,6 +27,8 @@ export type HostPlan = {
   readonly name: string
   readonly site: string
   readonly fileSystems: { readonly default: FileSystem; readonly bulk: FileSystem }
+  /** Whether the pool `bulk` is on a NAS (nas-drive.ts). */
+  readonly hasNas: boolean
   readonly store: (typeof STORES)[number]
   readonly checkout: string
 }
@@ -35,15 +37,18 @@ export type HostPlan = {
 export const SITES = { quay: 'harbour', heron: 'harbour', mast: 'hill' } as const
 
 /**
- * Every run has all three file systems at the harbour, and all three kinds of store in the mesh. Nine seeds in a row give each store
+ * Every run without a NAS has all three file systems at the harbour, and all three kinds of store in the mesh. Nine seeds in a row give each store
  * each file system.
  */
-export function layoutOf(seed: number, checkoutOf: (host: string) => string): HostPlan[] {
+export function layoutOf(seed: number, checkoutOf: (host: string) => string, hasNas = false): HostPlan[] {
   const nth = <T>(items: readonly T[], index: number): T => items[index % items.length] as T
+  // The kernel of a run with a NAS cannot shut Btrfs down, as a power cut has to.
+  const local = FILE_SYSTEMS.filter((name) => !hasNas || name !== 'btrfs')
   return Object.entries(SITES).map(([name, site], index) => ({
     name,
     site,
-    fileSystems: { default: nth(FILE_SYSTEMS, seed + index), bulk: nth(FILE_SYSTEMS, seed + index + 1) },
+    fileSystems: { default: nth(local, seed + index), bulk: hasNas ? 'ext4' : nth(local, seed + index + 1) },
+    hasNas,
     store: nth(STORES, Math.floor(seed / 3) + 2 * seed + index),
     checkout: checkoutOf(name),
   }))

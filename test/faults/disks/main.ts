@@ -8,12 +8,13 @@ import { join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { useQemu10 } from '../../guest/qemu-10.ts'
 import { useOwnGroups } from '../../lab/control-groups.ts'
+import { runWithNfs } from '../../lab/user-mode-host.ts'
 import { layoutOf, SITES, TIERS } from './layout.ts'
 import { type Run, runOnce } from './run.ts'
 import { STEPS } from './steps/all.ts'
 
 const USAGE = `npm run faults -- disks [--seed S] [--minutes N] [--steps N] [--thresholds lowered|shipped]
-    [--only STEPS] [--more STEPS] [--without STEPS] [--checkout [HOST=]FOLDER]
+    [--only STEPS] [--more STEPS] [--without STEPS] [--checkout [HOST=]FOLDER | --nfs]
 npm run faults -- disks --ci
 hosts: ${Object.keys(SITES).join(', ')}
 steps, with commas between them: ${Object.keys(STEPS).join(', ')}
@@ -43,7 +44,8 @@ export async function tryDisks(args: readonly string[]): Promise<number> {
     process.stderr.write(`${USAGE}It needs root.\n`)
     return 2
   }
-  if (process.env[OUTER_MOUNTS] === undefined) return restartWithOwnMounts()
+  if (process.env[OUTER_MOUNTS] === undefined)
+    return args.includes('--nfs') ? restartWithNfs() : restartWithOwnMounts()
   useQemu10()
   useOwnGroups()
   const print = (line: string): void => void process.stdout.write(`${line}\n`)
@@ -58,16 +60,22 @@ export async function tryDisks(args: readonly string[]): Promise<number> {
 
 /** Installs the programs that the lab needs, and starts it again in a mount namespace of its own, so that no mount outlasts it. */
 function restartWithOwnMounts(): number {
-  const { status } = spawnSync(process.execPath, [join(ROOT, 'node/setup.mjs'), '--disks'], {
-    stdio: 'inherit',
-  })
-  if (status !== 0) return 2
+  if (!install('--disks')) return 2
   // GODWIT_LONG gives the waits of test/e2e/support.ts their longer limits.
   const env = { ...process.env, [OUTER_MOUNTS]: readlinkSync('/proc/self/ns/mnt'), GODWIT_LONG: '1' }
   // Guests get mount namespaces too. An unmount reaches those only if the mounts are shared.
   const inside = ['sh', '-c', 'mount --make-rshared / && exec "$@"', 'sh', ...process.argv]
   return process.execve?.('/usr/bin/unshare', ['unshare', '--mount', ...inside], env) ?? 2
 }
+
+/** Starts the lab again under a kernel of its own with an NFS server, so that no export or mount is made on this machine. */
+async function restartWithNfs(): Promise<number> {
+  if (!install('--nfs')) return 2
+  return runWithNfs(process.argv, [`${OUTER_MOUNTS}=none`, 'GODWIT_LONG=1'])
+}
+
+const install = (programs: '--disks' | '--nfs'): boolean =>
+  spawnSync(process.execPath, [join(ROOT, 'node/setup.mjs'), programs], { stdio: 'inherit' }).status === 0
 
 function parse(args: readonly string[]): Run | undefined {
   const text = (value: string) => ({ type: 'string', default: value }) as const
@@ -80,19 +88,26 @@ function parse(args: readonly string[]): Run | undefined {
     more: text(''),
     without: text(''),
     checkout: text(ROOT),
+    nfs: { type: 'boolean', default: false } as const,
   }
   try {
     const { values } = parseArgs({ args: [...args], options })
     const seed = Number(values.seed)
     const minutes = Number(values.minutes)
     const steps = Number(values.steps)
-    const deck = deckOf(namesIn(values.only), namesIn(values.more), namesIn(values.without))
+    // That step needs Btrfs, which a run with a NAS lacks.
+    const without = [...namesIn(values.without), ...(values.nfs ? ['unreadable-sector'] : [])]
+    const deck = deckOf(namesIn(values.only), namesIn(values.more), without)
     const [, host, folder = ''] = /^(?:(\w+)=)?(.*)$/.exec(values.checkout) ?? []
     const areNumbers = Number.isInteger(seed) && seed >= 0 && minutes > 0 && steps >= 0
     const areKnown =
       Object.hasOwn(TIERS, values.thresholds) && (host === undefined || Object.hasOwn(SITES, host))
     if (!areNumbers || !areKnown || deck.length === 0) return undefined
-    const hosts = layoutOf(seed, (name) => (host === undefined || host === name ? resolve(folder) : ROOT))
+    const hosts = layoutOf(
+      seed,
+      (name) => (host === undefined || host === name ? resolve(folder) : ROOT),
+      values.nfs,
+    )
     // A mesh that a newer peer has founded has turned on features that an older one lacks.
     hosts.sort((a, b) => Number(b.name === host) - Number(a.name === host))
     return { seed, minutes, steps, thresholds: values.thresholds as Run['thresholds'], deck, hosts }

@@ -33,9 +33,9 @@ const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 export async function runOnce(run: Run, print: Print): Promise<boolean> {
   const world = new World(TIERS[run.thresholds])
   print(`seed ${run.seed}, ${run.thresholds} thresholds`)
-  for (const { fileSystems, name, site, store } of run.hosts)
+  for (const { fileSystems, hasNas, name, site, store } of run.hosts)
     print(
-      `  ${site}/${name}: data folder on ${fileSystems.default}, pool on ${fileSystems.bulk}, store ${store}`,
+      `  ${site}/${name}: data folder on ${fileSystems.default}, pool on ${hasNas ? 'NFS 4.2' : fileSystems.bulk}, store ${store}`,
     )
   const summarize = (): void => world.tally.summary(Object.keys(STEPS)).forEach((line) => print(line))
   const interrupt = (): void => {
