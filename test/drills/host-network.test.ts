@@ -15,6 +15,9 @@ const withNamespaces = findMeans().kind === 'loopback' ? test.skip : test.serial
 /** Under TCG. */
 const BOOT_MS = 10 * 60_000
 
+/** The other renderers of cloud-init, each with a distribution that uses it. */
+const RENDERERS = { eni: 'alpine', sysconfig: 'rhel', 'network-manager': 'fedora', networkd: 'arch' }
+
 type Hosts = { readonly mesh: Mesh; readonly spaces: readonly string[] }
 
 async function hostsOf(t: ExecutionContext, names: readonly string[]): Promise<Hosts> {
@@ -107,17 +110,36 @@ withNamespaces('all cards of a Debian guest come up, also those that it gets lat
 
   // The bridge has no DHCP server.
   await type(`vm create web --image debian --user-data ${userData} --nic user --nic user --nic bridge=br0`)
-  const first = await network(/default via \S+ dev eth1/)
-  t.regex(first, /dev eth0 .* metric 100\b[^]*dev eth1 .* metric 200\b/)
-  t.regex(first, /^eth2 +UP/m)
+  const first = await network(/default via .* metric 200/)
+  t.regex(first, /dev enp1s0 .* metric 100\b[^]*dev enp2s0 .* metric 200\b/)
+  t.regex(first, /^enp3s0 +UP/m)
 
-  const fixed = 'address=192.0.2.10/24,gateway=192.0.2.1,address=2001:db8::10/64,gateway=2001:db8::1'
+  const fixed =
+    'address=192.0.2.10/24,gateway=192.0.2.1,address=2001:db8::10/64,gateway=2001:db8::1,dns=192.0.2.53'
   await type(`vm set web --nic user --nic bridge=br0,${fixed}`)
   await type('vm restart web')
   const second = await network(/default via 2001:db8::1/)
-  t.regex(second, /^eth0 +UP +10\.0\.2\.15/m)
-  t.regex(second, /^eth1 +UP +192\.0\.2\.10\/24 2001:db8::10\/64/m)
+  t.regex(second, /^enp1s0 +UP +10\.0\.2\.15/m)
+  t.regex(second, /^enp2s0 +UP +192\.0\.2\.10\/24 2001:db8::10\/64/m)
   t.regex(second, /default via 192\.0\.2\.1 /)
+
+  // Guests without netplan get the same settings, for the name that the guest has given the card.
+  for (const [renderer, distro] of Object.entries(RENDERERS)) {
+    const convert = `mount -r LABEL=cidata /mnt; cloud-init devel net-convert -p /mnt/network-config -k yaml -D ${distro} -O ${renderer} -d /tmp/${renderer}`
+    const argv = ['vm', 'exec', 'web', '--', 'sh', '-c', `${convert} && grep -r . /tmp/${renderer}`]
+    const { out } = must(await mesh.godwit(crane, argv, { limitMs: BOOT_MS }))
+    t.log(out)
+    t.notRegex(out, /eth\d/, renderer)
+    for (const part of [
+      /enp2s0/,
+      /192\.0\.2\.10\b/,
+      /192\.0\.2\.1\b/,
+      /2001:db8::10\b/,
+      /2001:db8::1\b/,
+      /192\.0\.2\.53/,
+    ])
+      t.regex(out, part, renderer)
+  }
 })
 
 const OPEN_DATABASE = `#!/bin/sh

@@ -3,10 +3,12 @@
  * the first NIC, with DHCP.
  */
 import type { VmId } from '../../../protocols/ids.ts'
+import { numberOf } from '../../../protocols/ipv4.ts'
 import { NETWORK_MTU } from '../../../protocols/networks.ts'
 import { isIpv6 } from '../../vm/spec-devices.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { macOf } from '../../vm/mac.ts'
+import { userDataFor } from '../../vm/user-data-format.ts'
 
 type Card = VmSpec['nics'][number] & { readonly name: string; readonly mac: string }
 
@@ -17,18 +19,83 @@ const METRIC = 100
  * Returns the network configuration, or undefined if cloud-init needs none. It is written as JSON, which is valid YAML
  * with all strings quoted.
  */
-export function networkConfig(vm: VmId, { cloudInit, machine = 1, nics }: VmSpec): string | undefined {
+export function networkConfig(vm: VmId, spec: VmSpec): string | undefined {
+  const { cloudInit, machine = 1, nics } = spec
   if (cloudInit?.networkConfig !== undefined) return cloudInit.networkConfig
   const cards = nics.map((nic, index) => ({ ...nic, name: `eth${index}`, mac: nic.mac ?? macOf(vm, index) }))
-  if (cards.some(({ address, address6 }) => (address ?? address6) !== undefined)) return textOf(fixed(cards))
+  const isFixed = cards.some(({ address, address6 }) => (address ?? address6) !== undefined)
   // A VM without cloud-init data gets no configuration, because the seed would add a disk to it. The seeds of machine
   // layout 1 must never change.
-  return cards.length > 1 && cloudInit !== undefined && machine > 1 ? textOf(dynamic(cards)) : undefined
+  if (!isFixed && (cards.length < 2 || cloudInit === undefined || machine === 1)) return undefined
+  if (machine >= 5 && isForCloudInit(spec)) return textOf(unnamed(cards))
+  return textOf(isFixed ? fixed(cards) : dynamic(cards))
+}
+
+/** Other programs read a seed too, and some of them understand fixed addresses only in format version 1. */
+const isForCloudInit = ({ cloudInit, os }: VmSpec): boolean =>
+  os !== 'windows' && !('reader' in userDataFor(cloudInit?.userData ?? ''))
+
+/**
+ * Builds a configuration that finds each NIC by its MAC address, and leaves its name to the guest. cloud-init cannot
+ * rename a NIC for which the initramfs has taken a lease, as in Ubuntu 26.04, and the NIC then lacks its settings.
+ *
+ * The keys are still `ethN`, because cloud-init before 22.3 needs them to be the names unless it renders with netplan.
+ */
+const unnamed = (cards: readonly Card[]): object => ({
+  version: 2,
+  ethernets: Object.fromEntries(
+    cards.map((card, index) => [
+      card.name,
+      { match: { macaddress: card.mac }, ...mtuOf(card.kind), ...(addressesOf(card) ?? dhcpOf(index)) },
+    ]),
+  ),
+})
+
+/** Returns the keys of format version 2 for a NIC with fixed addresses, or undefined for a NIC with DHCP. */
+function addressesOf({ address, address6, gateway, gateway6, nameServers = [] }: Card): object | undefined {
+  const addresses = [address, address6].filter((each) => each !== undefined)
+  if (addresses.length === 0) return undefined
+  // Without netplan, cloud-init attaches all routes to the first address, where an IPv6 route may fail. So the second
+  // address uses the older key `gateway6`, unless its gateway needs `on-link`.
+  const hasOwnKey = addresses.length > 1 && gateway6 !== undefined && isNeighbour(gateway6, addresses)
+  const routes = [gateway, hasOwnKey ? undefined : gateway6]
+    .filter((via) => via !== undefined)
+    // Without netplan, older releases of cloud-init do not understand `to: default`.
+    .map((via) => ({
+      to: isIpv6(via) ? '::/0' : '0.0.0.0/0',
+      via,
+      ...(!isNeighbour(via, addresses) && { 'on-link': true }),
+    }))
+  return {
+    addresses,
+    ...(routes.length > 0 && { routes }),
+    ...(hasOwnKey && { gateway6 }),
+    ...(nameServers.length > 0 && { nameservers: { addresses: nameServers } }),
+  }
+}
+
+/** Returns whether a gateway is link-local, or in the subnet of one of the addresses. */
+const isNeighbour = (gateway: string, addresses: readonly string[]): boolean =>
+  [...addresses, 'fe80::/10'].some((each) => {
+    const [address = '', prefix] = each.split('/')
+    const subnet = bitsOf(address).slice(0, Number(prefix))
+    return isIpv6(address) === isIpv6(gateway) && bitsOf(gateway).startsWith(subnet)
+  })
+
+/** Returns the binary digits of an IP address. */
+function bitsOf(address: string): string {
+  if (!isIpv6(address)) return numberOf(address).toString(2).padStart(32, '0')
+  const digitsOf = (group: string): string =>
+    group.includes('.') ? bitsOf(group) : Number.parseInt(group, 16).toString(2).padStart(16, '0')
+  const [head = '', tail = ''] = address
+    .split('::')
+    .map((half) => half.split(':').filter(Boolean).map(digitsOf).join(''))
+  return head + tail.padStart(128 - head.length, '0')
 }
 
 /**
- * Builds a configuration with fixed addresses. It uses format version 1, in which every cloud-init release finds a NIC
- * by its MAC address.
+ * Builds a configuration with fixed addresses that renames the NICs. It uses format version 1, in which every
+ * cloud-init release finds a NIC by its MAC address.
  */
 const fixed = (cards: readonly Card[]): object => ({
   version: 1,
@@ -53,8 +120,8 @@ function subnetsOf({ address, address6, gateway, gateway6, nameServers }: Card):
 }
 
 /**
- * Builds a DHCP configuration. It uses format version 2, because only that can rank default routes, and keep a boot
- * from waiting for a NIC whose network has no DHCP server.
+ * Builds a DHCP configuration that renames the NICs. It uses format version 2, because only that can rank default
+ * routes, and keep a boot from waiting for a NIC whose network has no DHCP server.
  */
 const dynamic = (cards: readonly Card[]): object => ({
   version: 2,
@@ -65,12 +132,16 @@ const dynamic = (cards: readonly Card[]): object => ({
         match: { macaddress: mac },
         'set-name': name,
         ...mtuOf(kind),
-        dhcp4: true,
-        'dhcp4-overrides': { 'route-metric': METRIC * (index + 1) },
-        ...(index > 0 && { optional: true }),
+        ...dhcpOf(index),
       },
     ]),
   ),
+})
+
+const dhcpOf = (index: number): object => ({
+  dhcp4: true,
+  'dhcp4-overrides': { 'route-metric': METRIC * (index + 1) },
+  ...(index > 0 && { optional: true }),
 })
 
 const mtuOf = (kind: Card['kind']): object => (kind === 'network' ? { mtu: NETWORK_MTU } : {})

@@ -159,3 +159,59 @@ test('from machine layout 3 on cloud-init sets up the network at each boot', (t)
   t.regex(seedFiles({ machine: 3, cloudInit })['vendor-data'] ?? '', /when: \[boot-new-instance, boot\]/)
   t.is(seedFiles({ machine: 2, cloudInit })['vendor-data'], undefined)
 })
+
+const networkOf = (spec: Record<string, unknown>): unknown =>
+  JSON.parse(seedFiles({ machine: 5, ...spec })['network-config'] ?? '')
+
+test('from machine layout 5 on, cards are found by their MAC addresses and keep their names', (t) => {
+  const four = { address: '192.0.2.10/24', gateway: '192.0.2.1', nameServers: ['192.0.2.53'] }
+  const other = { ...CARD, mac: '52:54:00:00:00:02' }
+  t.deepEqual(
+    networkOf({ nics: [{ ...CARD, ...four, address6: '2001:db8::a/64', gateway6: 'fe80::1' }, other] }),
+    {
+      version: 2,
+      ethernets: {
+        eth0: {
+          match: { macaddress: CARD.mac },
+          addresses: [four.address, '2001:db8::a/64'],
+          routes: [{ to: '0.0.0.0/0', via: four.gateway }],
+          gateway6: 'fe80::1',
+          nameservers: { addresses: four.nameServers },
+        },
+        eth1: {
+          match: { macaddress: other.mac },
+          dhcp4: true,
+          'dhcp4-overrides': { 'route-metric': 200 },
+          optional: true,
+        },
+      },
+    },
+  )
+  const spec = { cloudInit: { userData: '' }, nics: [CARD, other] }
+  t.like(networkOf(spec), { ethernets: { eth0: { 'set-name': undefined } } })
+  t.like(networkOf({ ...spec, machine: 4 }), { ethernets: { eth0: { 'set-name': 'eth0' } } })
+})
+
+test('a gateway outside the subnet is on the link', (t) => {
+  const card = {
+    ...CARD,
+    address: '192.0.2.10/32',
+    gateway: '192.0.2.1',
+    address6: '2001:db8::a/128',
+    gateway6: '2001:db8::1',
+  }
+  const routes = [
+    { to: '0.0.0.0/0', via: card.gateway, 'on-link': true },
+    { to: '::/0', via: card.gateway6, 'on-link': true },
+  ]
+  t.like(networkOf({ nics: [card] }), { ethernets: { eth0: { routes, gateway6: undefined } } })
+  const near = { ...card, address6: '2001:db8:0:0:5::a/64' }
+  t.like(networkOf({ nics: [near] }), { ethernets: { eth0: { gateway6: card.gateway6 } } })
+})
+
+test('older layouts, and guests without cloud-init, get fixed addresses in format version 1', (t) => {
+  const nics = [{ ...CARD, address: '192.0.2.10/24' }]
+  const ignition = { userData: '{"ignition": {"version": "3.4.0"}}' }
+  for (const spec of [{ machine: 4 }, { os: 'windows' }, { cloudInit: ignition }])
+    t.like(networkOf({ nics, ...spec }), { version: 1 })
+})
