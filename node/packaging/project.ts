@@ -1,5 +1,5 @@
 /** Helpers for building all packages: the path and metadata of this checkout, and running programs in it. */
-import { spawnSync } from 'node:child_process'
+import { spawnSync, type SpawnSyncOptions } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
@@ -29,7 +29,7 @@ export function about(): About {
 export function run(
   program: string,
   args: readonly string[],
-  options: { readonly cwd?: string; readonly env?: NodeJS.ProcessEnv } = {},
+  options: Pick<SpawnSyncOptions, 'cwd' | 'env' | 'input' | 'timeout'> = {},
 ): string {
   const { status, error, stdout, stderr } = spawnSync(program, args, {
     cwd: PROJECT,

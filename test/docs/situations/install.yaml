@@ -2,6 +2,14 @@ hosts: []
 commands:
   apt install ./godwit_*_amd64.deb:
     lacks: the Debian package; test/drills/packages.test.ts installs it
+  gpg --quick-generate-key 'Godwit packages <packages@example.org>' ed25519 sign never:
+    lacks: a checkout and the Debian package; test/drills/apt-repository.test.ts builds the repository
+  npm run repository -- --key packages@example.org --url https://packages.example.org/godwit:
+    lacks: a checkout and the Debian package; test/drills/apt-repository.test.ts builds the repository
+  wget -P /etc/apt/sources.list.d https://packages.example.org/godwit/godwit.sources:
+    lacks: the apt repository; test/drills/apt-repository.test.ts installs from it
+  apt update && apt install godwit:
+    lacks: the apt repository; test/drills/apt-repository.test.ts installs from it
   apt purge godwit:
     lacks: the Debian package; test/drills/packages.test.ts installs it
   apt install qemu-system-x86 qemu-utils iproute2 libatomic1:
