@@ -7,7 +7,7 @@ import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { systemClock } from './base/system-clock.ts'
 import { describeFailure, failureOf, GodwitError } from '../protocols/errors.ts'
-import { openJoinListener } from '../protocols/libp2p/join-listener.ts'
+import { type JoinListenerConfig, openJoinListener } from '../protocols/libp2p/join-listener.ts'
 import { newPrivateKey, peerIdOf, publicKeyIn, seedOf } from '../protocols/libp2p/identity.ts'
 import { openNetwork } from '../protocols/libp2p/node.ts'
 import { Shaper } from '../protocols/libp2p/shaper.ts'
@@ -56,6 +56,8 @@ import { turnsByKey } from './drivers/common/waits.ts'
 import { mergeSizesOf } from './drivers/qemu/disks/merging/policy.ts'
 import { openQemu } from './drivers/qemu/driver.ts'
 import { qemuImageReader } from './drivers/qemu/image-reader.ts'
+import { beginLineage } from './cluster/data-folder/lineage.ts'
+import { webListenerOf } from './cluster/data-folder/web-listener.ts'
 import { snapshotFiles } from './cluster/data-folder/snapshot-files.ts'
 import { openUserData } from './vm/user-data-files.ts'
 import { procFacts } from './observation/proc.ts'
@@ -219,8 +221,12 @@ async function openAll(
   // another machine. The network then stays closed, so that nothing is sent in that peer's name.
   const isHeld = checkStore(store, outside.found, outside.facts).kind === 'mismatch'
   const openNetworkPorts = async (): Promise<NetworkPorts> => {
+    const web = await webListenerOf(config.webSocket)
+    closers.push(async () => web?.close())
     const opened = await openNetwork({
       privateKey,
+      web,
+      lineage: beginLineage(store, dice),
       listen: config.listen,
       bulkListen: config.bulkListen.filter((address) => address !== 'off'),
       announce: config.announce,
@@ -233,7 +239,7 @@ async function openAll(
     })
     closers.push(() => opened.close())
     const { broadcast, directory, meter, strangers } = opened
-    const joinListener = joinListenerOf(config, privateKey, log, closers)
+    const joinListener = joinListenerOf(config, { privateKey, web }, log, closers)
     return { transport: opened.transport, broadcast, directory, meter, joinListener, strangers }
   }
   const network = isHeld ? isolatedPorts(identity.peer, clock) : await openNetworkPorts()
@@ -349,7 +355,7 @@ const announcedJoinListener = (config: Config): string[] =>
 
 function joinListenerOf(
   config: Config,
-  privateKey: Uint8Array,
+  own: Pick<JoinListenerConfig, 'privateKey' | 'web'>,
   log: Log,
   closers: (() => Promise<void>)[],
 ): JoinListener {
@@ -365,7 +371,7 @@ function joinListenerOf(
   return {
     open(handler, done) {
       joinListener ??= openJoinListener({
-        privateKey,
+        ...own,
         listen: config.joinListen,
         announce: announcedJoinListener(config),
         handler: (from, hello, remoteAddress, reply) => {

@@ -63,6 +63,7 @@ const TOOLS = [
         ['busybox', 'busybox-static'],
         ['setcap', 'libcap2-bin'],
         ['tcpdump', 'tcpdump'],
+        ['tinyproxy', 'tinyproxy-bin'],
         ['iperf3', 'iperf3'],
         ['mmdebstrap', 'mmdebstrap'],
         ['apt-ftparchive', 'apt-utils'],

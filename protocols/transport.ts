@@ -4,6 +4,7 @@
  * No method throws or returns a promise; results arrive later, in callbacks. Peers that are not admitted (see `allow`)
  * are never dialled, and their messages are ignored.
  */
+import type { Clone } from './clones.ts'
 import { PROTOCOL as GUEST } from './guest/messages.ts'
 import type { PeerId } from './ids.ts'
 import type { Done } from './outcome.ts'
@@ -90,6 +91,13 @@ export type Transport = {
    * omits this method.
    */
   hostOf?(peer: PeerId): string | undefined
+  /**
+   * Whether this peer has found that the path to a connected peer drops large packets. A transport without packets omits
+   * this method.
+   */
+  dropsLargePackets?(peer: PeerId): boolean
+  /** Returns the peers of which a second machine is being refused. A transport that cannot tell omits this method. */
+  clones?(): Clone[]
   /** The addresses under which others may reach this peer, as multiaddrs with its peer id. */
   addresses(): string[]
   /**

@@ -90,6 +90,14 @@ export const KEYSPACE = {
     prefix: 'peer/',
     what: 'last known addresses of peers, so that this one can start without any other',
   },
+  starts: {
+    prefix: 'starts',
+    what: 'random ids of the latest starts of this peer, by which others tell it from a clone',
+  },
+  clones: {
+    prefix: 'clones',
+    what: 'the machines that this peer refuses, because they have the identity of another',
+  },
   address: {
     prefix: 'address/',
     what: 'addresses of peers that `godwit peer address` has given, or at which a successor has answered',

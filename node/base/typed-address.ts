@@ -8,11 +8,12 @@ const HOST_AND_PORT = /^(?:\[([^\]]+)\]|([^:]+))(?::(\d+))?$/
 const HOST_NAME = /^(?:[a-z0-9](?:[a-z0-9-]*[a-z0-9])?\.)*[a-z](?:[a-z0-9-]*[a-z0-9])?$/
 
 /**
- * Returns the multiaddr for `192.0.2.7`, `office.example.com:4710`, `[2001:db8::7]:4710` or a multiaddr, or undefined
- * for any other text. `port` applies if the text has no port.
+ * Returns the multiaddr for `192.0.2.7`, `office.example.com:4710`, `[2001:db8::7]:4710`, `https://office.example.com` or
+ * a multiaddr, or undefined for any other text. `port` applies if the text has no port.
  */
 export function multiaddrOf(typed: string, port = DEFAULT_PORT): string | undefined {
   const text = typed.trim()
+  if (text.includes('://')) return webAddressOf(text)
   const [, inMultiaddr, portInMultiaddr] = MULTIADDR.exec(text) ?? []
   const [, inBrackets, plain, typedPort] = HOST_AND_PORT.exec(text) ?? []
   const host = (inMultiaddr ?? inBrackets ?? plain ?? text).toLowerCase().replace(/\.$/, '')
@@ -21,6 +22,13 @@ export function multiaddrOf(typed: string, port = DEFAULT_PORT): string | undefi
   if (z.ipv4().safeParse(host).success) return `/ip4/${host}/tcp/${tcp}`
   if (z.ipv6().safeParse(host).success) return `/ip6/${host}/tcp/${tcp}`
   return HOST_NAME.test(host) && host.length <= 200 ? `/dns/${host}/tcp/${tcp}` : undefined
+}
+
+/** Returns the web address (protocols/web-addresses.ts) for `https://HOST[:PORT]`, or undefined for any other text. */
+export function webAddressOf(url: string): string | undefined {
+  const [, hostAndPort] = /^(?:https|wss):\/\/([^/]+)\/?$/i.exec(url.trim()) ?? []
+  const address = hostAndPort && multiaddrOf(hostAndPort, 443)
+  return address ? `${address}/tls/ws` : undefined
 }
 
 /** Returns the TCP port of the first direct address among these multiaddrs. */

@@ -8,6 +8,7 @@ import { OUTSIDE } from '../../protocols/rate/caps.ts'
 import { Limiting } from '../base/config/bandwidth-limits.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
 import type { Bugs } from '../base/events/bugs.ts'
+import { describeClone } from '../observation/clone-text.ts'
 import { admitsWith, updateJoinListener } from '../features/mesh/join-listener.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import { Changes } from '../observation/changes.ts'
@@ -50,6 +51,8 @@ export class Upkeep {
   /** The parts of the mesh's state that have changed since the last update. At the start, all count as changed. */
   readonly #changed = { peers: true, tokens: true }
   #isClockOff = false
+  /** The peers whose clones have been reported in an event, and are still being refused. */
+  #cloned: readonly string[] = []
   readonly #tasks: Tasks
 
   constructor(config: NodeConfig, ports: Ports, parts: Parts) {
@@ -106,6 +109,7 @@ export class Upkeep {
     guests.extractUserData()
     this.#updateLimits()
     this.#checkClock()
+    this.#reportClones()
     this.#changes.peers(groups.agreement.mesh.state, observation.liveness.silent)
     this.#changes.disk(host)
     this.#updateJoinListener()
@@ -144,6 +148,18 @@ export class Upkeep {
     const places = others.map(({ id, name, site }) => [id, { site: siteName(site), name }] as const)
     const outside = [OUTSIDE, { site: OUTSIDE, name: '' }] as const
     this.#limits.look(this.#ports.clock.wallMs(), siteName(ownSite), new Map([outside, ...places]))
+  }
+
+  #reportClones(): void {
+    const { events, transport } = this.#ports
+    const { peers } = this.#parts.groups.agreement.mesh.state
+    const clones = transport.clones?.() ?? []
+    for (const clone of clones.filter(({ peer }) => !this.#cloned.includes(peer))) {
+      const peer = peers[clone.peer]?.name ?? clone.peer
+      const text = `two machines act as ${peer}: ${describeClone(this.#config.identity.peerName, clone)}`
+      events.record('clone-refused', { peer, text })
+    }
+    this.#cloned = clones.map(({ peer }) => peer)
   }
 
   #checkClock(): void {

@@ -872,6 +872,10 @@ export const dialBack = z.object({
     .nullable()
     .describe('whether it could connect to this peer; null if it did not answer'),
   addresses: z.array(z.string()).describe('what it tried'),
+  dropsLargePackets: z
+    .literal(true)
+    .optional()
+    .describe('set if the path between the two peers drops large packets'),
 })
 
 export const rightsView = z.strictObject({

@@ -6,8 +6,8 @@
  *
  * While bulk flows, both peers report to each other the queue between them, what arrived, and what the other may send.
  * These reports are called pulses. Data is not paced to a peer on the same LAN, to a peer that sends no reports, in a
- * swarm of many peers, or over several lanes (lanes-channel.ts). In these cases bulk/congestion-window.ts keeps queues
- * short.
+ * swarm of many peers, through a web proxy, or over several lanes (lanes-channel.ts). In these cases
+ * bulk/congestion-window.ts keeps queues short.
  */
 import { failureOf } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
@@ -52,6 +52,8 @@ type Options = {
   /** Returns the shortest round trip to a peer since it connected. */
   readonly minRttMs: (peer: PeerId) => number | undefined
   readonly openPulseSocket: (peer: PeerId) => Promise<Channel | undefined>
+  /** Whether a web proxy is on the path to a peer (proxied.ts). */
+  readonly isProxied?: (peer: PeerId) => boolean
 }
 type Receiver = {
   /** When bulk data began to flow to this receiver. */
@@ -141,14 +143,14 @@ export class BulkPacer {
   }
 
   #update(): void {
-    const { shaper, minRttMs } = this.#options
+    const { isProxied, shaper, minRttMs } = this.#options
     const nowMs = performance.now()
     const isReceiver = (peer: PeerId): boolean => nowMs <= shaper.flow(peer).sentMs + FLOW_PAUSE_MS
     const isSender = (peer: PeerId): boolean => nowMs <= shaper.flow(peer).readMs + FLOW_PAUSE_MS
     const flowing = shaper.partners().filter((peer) => isReceiver(peer) || isSender(peer))
     if (flowing.length === 0) return this.close()
     const areMany = shaper.partners().length > PACED_PEERS_MAX
-    const paced = areMany ? [] : flowing.filter((peer) => this.isFar(peer))
+    const paced = areMany ? [] : flowing.filter((peer) => this.isFar(peer) && isProxied?.(peer) !== true)
     for (const peer of flowing) if (!paced.includes(peer)) shaper.pace(peer, UNPACED)
     if (paced.length === 0) return
     const receivers = paced.filter(isReceiver)

@@ -13,6 +13,7 @@ import { peerIdFromPublicKey } from '@libp2p/peer-id'
 import { generateCertificate } from '@libp2p/tls/utils'
 import { PemConverter, X509Certificate, X509CertificateGenerator } from '@peculiar/x509'
 import { fromBER, OctetString, Sequence } from 'asn1js'
+import { STARTS_MAX } from '../clones.ts'
 
 export type Certificate = { readonly cert: string; readonly key: string }
 
@@ -24,8 +25,14 @@ const NOT_BEFORE = new Date('1970-01-01T00:00:00Z')
 /** This date means that the certificate does not expire (RFC 5280, 4.1.2.5). */
 const NOT_AFTER = new Date('9999-12-31T23:59:59Z')
 
-/** Returns libp2p's certificate for this key, signed again with dates that suit every clock. */
-export async function issueCertificate(privateKey: PrivateKey): Promise<Certificate> {
+/**
+ * Returns libp2p's certificate for this key, signed again with dates that suit every clock. Its subject lists the ids of
+ * the peer's latest `starts` (protocols/clones.ts), so that they are known before any protocol runs.
+ */
+export async function issueCertificate(
+  privateKey: PrivateKey,
+  starts: readonly string[] = [],
+): Promise<Certificate> {
   const { cert, key } = await generateCertificate(privateKey)
   const { extensions, publicKey, serialNumber } = new X509Certificate(cert)
   const [pkcs8 = new ArrayBuffer()] = PemConverter.decode(key)
@@ -34,6 +41,7 @@ export async function issueCertificate(privateKey: PrivateKey): Promise<Certific
     {
       serialNumber,
       extensions,
+      ...(starts.length > 0 && { name: `OU=starts ${starts.join(' ')}` }),
       notBefore: NOT_BEFORE,
       notAfter: NOT_AFTER,
       signingAlgorithm: ALGORITHM,
@@ -65,6 +73,12 @@ export async function verifyCertificate(raw: Uint8Array | undefined): Promise<Pe
   if (!(await publicKey.verify(signed, signature)))
     throw new Error('the certificate is not signed by the peer that it names')
   return peerIdFromPublicKey(publicKey)
+}
+
+/** Returns the ids of the starts in the organisational unit of a certificate's subject. */
+export function startsIn(unit: unknown): string[] {
+  const [, ids] = /^starts ([0-9a-f]{1,16}(?: [0-9a-f]{1,16})*)$/.exec(String(unit)) ?? []
+  return ids?.split(' ', STARTS_MAX) ?? []
 }
 
 /** Reads SignedKey of libp2p's TLS specification: a sequence of two octet strings. */

@@ -25,6 +25,7 @@ import type { Dialler } from './dialler.ts'
 import type { Gate } from './gate.ts'
 import { KeptPeers } from './kept-peers.ts'
 import { firstTurn, type LookupTurn, LookupTurns } from './lookup-turns.ts'
+import { dialMsFor } from './web-sockets.ts'
 
 const DIAL_BACKOFF_MS_MIN = 500
 const DIAL_BACKOFF_MS_MAX = 15_000
@@ -329,7 +330,7 @@ export class Connections {
     // failure is ignored.
     const joined = await dial.direct?.catch(() => undefined)
     if (joined?.status === 'open') return joined
-    dial.direct = this.#dialler.dial(addresses, { signal: this.#within(timeoutMs) })
+    dial.direct = this.#dialler.dial(addresses, { signal: this.#within(dialMsFor(addresses, timeoutMs)) })
     try {
       const connection = await dial.direct
       dial.goodAddress = connection.remoteAddr.toString()

@@ -5,6 +5,7 @@
 import type { Connection } from '@libp2p/interface'
 import type { Multiaddr } from '@multiformats/multiaddr'
 import { firstOf } from './address-race.ts'
+import { ANSWERED } from './small-packets.ts'
 
 export type Dialler = {
   /** Resolves to the first connection that succeeds. `nextMs` is how long one address is tried alone before the next. */
@@ -13,9 +14,6 @@ export type Dialler = {
     options: { signal: AbortSignal; nextMs?: number },
   ): Promise<Connection>
 }
-
-/** libp2p's event once TCP is connected and the TLS handshake begins. */
-const ANSWERED = 'upgrader:encrypt-outbound-connection'
 
 type Components = {
   readonly transportManager: {

@@ -9,6 +9,7 @@
  *                        at most HELD_BYTES_MAX
  */
 import type { ConnectionEncrypter, MessageStream, SecuredConnection } from '@libp2p/interface'
+import type { CloneGuard } from './clone-guard.ts'
 import { type Components, tls } from './tls.ts'
 
 type Data = Parameters<MessageStream['send']>[0]
@@ -32,9 +33,9 @@ const OWED_BYTES_MIN = 16 * 1024
 const HELD_MS = 5
 
 export const tlsWithFewRecords =
-  () =>
+  (guard?: CloneGuard) =>
   (components: Components): ConnectionEncrypter => {
-    const inner = tls()(components)
+    const inner = tls(guard)(components)
     return {
       protocol: inner.protocol,
       secureInbound: async (...args) => joinWrites(await inner.secureInbound(...args)),

@@ -4,13 +4,12 @@
  * attempts a minute are bounded. It is open until the last token expires. See docs/internals/decisions/0004-join-door.md.
  */
 import type { Connection, Stream } from '@libp2p/interface'
-import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
+import type { Multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
-import { decodeFailure, encodeFailure } from '../failure.ts'
+import { encodeFailure } from '../failure.ts'
 import { failureOf, type Failure } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
-import { DIAL_MS_MAX } from '../limits.ts'
-import { failed, ok, type Done, type Outcome } from '../outcome.ts'
+import { failed, type Done, type Outcome } from '../outcome.ts'
 import {
   ADDRESSES_MAX,
   joinAnswer,
@@ -19,9 +18,7 @@ import {
   type JoinHello,
   type JoinWelcome,
 } from '../join/messages.ts'
-import type { Token } from '../join/token.ts'
-import { NEXT_MS } from './address-race.ts'
-import { type Dialler, dialler } from './dialler.ts'
+import { WEB_PATHS, withWebAddress } from '../web-addresses.ts'
 import { packFrame } from './frames.ts'
 import { loadPrivateKey } from './identity.ts'
 import { readFrames } from './inbound.ts'
@@ -29,6 +26,8 @@ import { sendOn } from './message-stream.ts'
 import { listening } from './nat.ts'
 import { reachable, startedOn } from './node.ts'
 import { connectionManager, stack } from './stack.ts'
+import type { WebListener } from './web-listener.ts'
+import { webSockets } from './web-sockets.ts'
 
 const CONNECTIONS_MAX = 8
 /** The most connections from one address, so that one unknown client cannot block all others. */
@@ -48,6 +47,7 @@ export type JoinListenerConfig = {
   readonly privateKey: Uint8Array
   readonly listen: readonly string[]
   readonly announce?: readonly string[]
+  readonly web?: WebListener | undefined
   readonly handler: (from: PeerId, hello: JoinHello, remoteAddress: string, reply: Done<JoinWelcome>) => void
 }
 
@@ -56,6 +56,7 @@ export async function openJoinListener({
   privateKey,
   listen,
   announce = [],
+  web,
   handler,
 }: JoinListenerConfig): Promise<JoinListener> {
   const attempts = new Attempts()
@@ -64,6 +65,7 @@ export async function openJoinListener({
     createLibp2p({
       ...stack,
       privateKey: loadPrivateKey(privateKey),
+      transports: [...stack.transports, webSockets(WEB_PATHS.join, web)],
       addresses: { listen: [...listen], announce: [...announce], announceFilter: reachable },
       connectionManager: {
         ...connectionManager,
@@ -93,7 +95,8 @@ export async function openJoinListener({
   return {
     addresses: () => {
       libp2p.services.listening.confirm()
-      return libp2p.getMultiaddrs().map(String).slice(0, ADDRESSES_MAX)
+      const direct = libp2p.getMultiaddrs().map(String)
+      return withWebAddress(direct, web?.address, libp2p.peerId.toString()).slice(0, ADDRESSES_MAX)
     },
     close: async () => {
       await libp2p.stop()
@@ -187,110 +190,3 @@ export class Attempts {
 }
 
 const hostOf = (address: Multiaddr): string => address.toString().split('/').slice(1, 3).join('/')
-
-export type JoinRequest = {
-  readonly token: Token
-  readonly privateKey: Uint8Array
-  readonly hello: JoinHello
-  readonly timeoutMs: number
-}
-
-/** The joiner's side: dials the join listener that the token names, whose key must match the issuer's id. */
-export async function requestJoin({
-  token,
-  privateKey,
-  hello,
-  timeoutMs,
-}: JoinRequest): Promise<Outcome<JoinWelcome>> {
-  const startedMs = performance.now()
-  const signal = AbortSignal.timeout(timeoutMs)
-  const libp2p = await createLibp2p({
-    ...stack,
-    privateKey: loadPrivateKey(privateKey),
-    connectionManager,
-    connectionGater: { denyInboundConnection: () => true },
-    services: { dialler },
-  })
-  let isConnected = false
-  try {
-    const stream = await dialJoinListener(libp2p.services.dialler, token, signal)
-    isConnected = true
-    const addresses = hello.addresses.slice(0, ADDRESSES_MAX)
-    return await answerTo(stream, joinHello.encode({ ...hello, addresses }), signal)
-  } catch (error) {
-    const failure = failureOf(error)
-    if (failure.code !== 'INTERNAL' && failure.code !== 'IO') return failed(failure)
-    return failed({
-      code: 'PEER_UNREACHABLE',
-      peer: token.issuer,
-      afterMs: Math.round(performance.now() - startedMs),
-      ...(!isConnected && { tried: token.addresses.map((address) => describeDial(address, error)) }),
-    })
-  } finally {
-    await libp2p.stop()
-  }
-}
-
-/** The description of a failed dial for each system error code. */
-const DIAL_ERRORS: Readonly<Record<string, string>> = {
-  ECONNREFUSED: 'refused the connection',
-  EHOSTUNREACH: 'cannot be reached from this host',
-  ENETUNREACH: 'cannot be reached from this host',
-  ENOTFOUND: 'is a name that this host cannot resolve',
-  EAI_AGAIN: 'is a name that this host cannot resolve',
-}
-
-type DialError = {
-  readonly code?: string
-  readonly address?: string
-  readonly port?: number
-  readonly hostname?: string
-}
-
-/** Describes why one address of a join listener failed, such as `192.0.2.7 port 4711 did not answer`. */
-function describeDial(address: string, error: unknown): string {
-  const [, kind = '', host = '', , port = ''] = address.split('/')
-  const errors = (error instanceof AggregateError ? error.errors : [error]) as readonly DialError[]
-  const own = errors.find(
-    (each) =>
-      each.hostname === host ||
-      (each.port === Number(port) && (each.address === host || kind.startsWith('dns'))),
-  )
-  return `${host} port ${port} ${DIAL_ERRORS[own?.code ?? ''] ?? 'did not answer'}`
-}
-
-async function dialJoinListener(dialler: Dialler, token: Token, signal: AbortSignal): Promise<Stream> {
-  // Any peer id in an address is replaced with that of the token's issuer, because the issuer must be the peer that
-  // answers.
-  const addresses = token.addresses.map((address) =>
-    multiaddr(`${address.replace(/\/p2p\/.*$/, '')}/p2p/${token.issuer}`),
-  )
-  // Each address gets DIAL_MS_MAX from the moment it is dialled.
-  const dialMs = DIAL_MS_MAX + NEXT_MS * addresses.length
-  const connection = await dialler.dial(addresses, {
-    signal: AbortSignal.any([signal, AbortSignal.timeout(dialMs)]),
-  })
-  return connection.newStream(PROTOCOL, { signal })
-}
-
-function answerTo(stream: Stream, hello: Uint8Array, signal: AbortSignal): Promise<Outcome<JoinWelcome>> {
-  return new Promise((resolve, reject) => {
-    const onFrame = (frame: Uint8Array): void => {
-      try {
-        const answer = joinAnswer.decode(frame)
-        resolve(answer.kind === 'welcome' ? ok(answer.welcome) : failed(decodeFailure(answer.failure)))
-      } catch (error) {
-        reject(error)
-      }
-    }
-    readFrames(stream, { onFrame, onBad: (why) => reject(new Error(why)) })
-    stream.addEventListener('close', () => reject(new Error('the join listener closed the connection')), {
-      once: true,
-    })
-    stream.addEventListener('end', () => reject(new Error('the join listener closed the connection')), {
-      once: true,
-    })
-    signal.addEventListener('abort', () => reject(new Error('no answer')), { once: true })
-    stream.send(packFrame(hello))
-  })
-}

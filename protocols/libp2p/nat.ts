@@ -62,7 +62,8 @@ export class SharedPort {
   }
 
   async #dial(dial: TcpDial, address: Multiaddr, options: DialOptions): Promise<Connection> {
-    if (this.#port === undefined || /^\/ip(4\/127\.|6\/)/.test(address.toString()))
+    // A socket that is limited to small packets is bound to a port already.
+    if (this.#port === undefined || 'handle' in options || /^\/ip(4\/127\.|6\/)/.test(address.toString()))
       return dial(address, options)
     try {
       // @libp2p/tcp passes its options to net.connect.

@@ -4,6 +4,7 @@ import { ping } from '@libp2p/ping'
 import type { Multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import type { Broadcast } from '../broadcast.ts'
+import { type Cloned, Clones } from '../clones.ts'
 import type { Directory } from '../directory.ts'
 import { failureOf, GodwitError } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
@@ -11,10 +12,13 @@ import { failed, ok } from '../outcome.ts'
 import type { Strangers } from '../successor/messages.ts'
 import type { Meter } from '../traffic.ts'
 import type { Transport } from '../transport.ts'
+import { WEB_PATHS } from '../web-addresses.ts'
 import { gossip, GossipBroadcast } from './broadcast.ts'
 import { BulkSockets } from './bulk-sockets.ts'
+import { CloneGuard } from './clone-guard.ts'
 import { dialler } from './dialler.ts'
 import { kademlia, KadDirectory } from './directory.ts'
+import { tlsWithFewRecords } from './encrypter.ts'
 import { Gate } from './gate.ts'
 import { loadPrivateKey, peerIdOf } from './identity.ts'
 import { SocketMeter } from './meter.ts'
@@ -22,8 +26,11 @@ import { boundedAutoNat, holePunching, listening, SharedPort } from './nat.ts'
 import { Reachability } from './reachability.ts'
 import { Relays, relayServer, relayTransport } from './relay.ts'
 import { Shaper } from './shaper.ts'
+import { obeyingSmallPackets, SmallPackets } from './small-packets.ts'
 import { connectionManager, stack } from './stack.ts'
 import { Libp2pTransport } from './transport.ts'
+import type { WebListener } from './web-listener.ts'
+import { webSockets } from './web-sockets.ts'
 
 export type NetworkConfig = {
   /** This peer's private key as a protobuf (identity.ts). */
@@ -35,6 +42,15 @@ export type NetworkConfig = {
   readonly bulkListen?: readonly string[]
   /** Multiaddrs to publish instead of those in `listen`. */
   readonly announce?: readonly string[]
+  /** The listener for peers that connect over HTTPS, if this peer has one. */
+  readonly web?: WebListener | undefined
+  /** What this peer remembers for protocols/clones.ts. Without it, the peer shows no starts, as older releases do. */
+  readonly lineage?: {
+    /** The ids of this peer's latest starts, the present one first. */
+    readonly starts: readonly string[]
+    readonly cloned: readonly Cloned[]
+    save(cloned: Cloned[]): void
+  }
   /** Whether peers discover each other on the LAN. Default true. */
   readonly mdns?: boolean
   /** Whether peers behind NATs try to connect directly. Default true. */
@@ -90,14 +106,21 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
   const circuits = relayTransport()
   const sockets = await startedOn(bulkListen, () => BulkSockets.open(bulkListen, log))
   const meter = new SocketMeter()
+  const smallPackets = new SmallPackets()
+  const clones = new Clones(config.lineage?.cloned ?? [], (cloned) => config.lineage?.save(cloned))
   sockets.onSocket = (peer, socket) => meter.addBulkSocket(peer, socket)
   const libp2p = await startedOn(listen, () =>
     createLibp2p({
       ...stack,
       transports: [
-        (components) => meter.countingFailedDials(sharedPort.transport(components)),
+        (components) =>
+          smallPackets.around(
+            meter.countingFailedDials(obeyingSmallPackets(sharedPort.transport(components))),
+          ),
+        (components) => smallPackets.around(webSockets(WEB_PATHS.peer, config.web)(components)),
         circuits.transport,
       ],
+      connectionEncrypters: [tlsWithFewRecords(new CloneGuard(config.lineage?.starts ?? [], clones, gate))],
       privateKey: loadPrivateKey(config.privateKey),
       addresses: { listen: [...listen], announce: [...announce], announceFilter: reachable },
       connectionGater: gate.gater(),
@@ -133,6 +156,9 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
     relayed: () => relays.addresses(transport.self),
     isRelay: (peer) => relays.held().includes(peer),
     pacesBulk: config.pacesBulk !== false,
+    webAddress: config.web?.address,
+    smallPackets,
+    clones,
   })
   const { connections } = transport
   const relays = new Relays({ slots: circuits.slots, connectionsTo: (peer) => connections.to(peer), log })

@@ -170,8 +170,10 @@ export class Reachability {
       this.#transport.blame(from, failureOf(error).code)
       return reply(failed(failureOf(error)))
     }
-    const answer = (dialled: boolean): void =>
-      reply(ok(reachAnswer.encode({ dialled, relays: isReachable(this.#answers) })))
+    const answer = (dialled: boolean): void => {
+      const narrow = this.#transport.dropsLargePackets?.(from) === true && { dropsLargePackets: true }
+      reply(ok(reachAnswer.encode({ dialled, relays: isReachable(this.#answers), ...narrow })))
+    }
     if (this.#connections.dialled(from)) return answer(true)
     const own = addresses.filter((address) => !isRelayed(address))
     const failedDial = this.#failedDials.get(from)

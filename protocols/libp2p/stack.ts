@@ -4,7 +4,10 @@ import { yamux } from '@libp2p/yamux'
 import type { ComponentLogger, Logger } from '@libp2p/interface'
 import type { Libp2pOptions } from 'libp2p'
 import { DIAL_MS_MAX, FRAME_BYTES_MAX, IN_FLIGHT_BYTES_MAX } from '../limits.ts'
+import type { WebPath } from '../web-addresses.ts'
 import { tlsWithFewRecords } from './encrypter.ts'
+import { obeyingSmallPackets, type SmallPackets } from './small-packets.ts'
+import { webSockets } from './web-sockets.ts'
 
 /** The most that the window of a stream grows to: 1 Gbit/s at 130 ms. */
 const WINDOW_BYTES_MAX = IN_FLIGHT_BYTES_MAX
@@ -54,6 +57,17 @@ export const stack = {
   // The monitor's pings wait behind bulk data, so it would drop busy connections. round-trips.ts pings instead.
   connectionMonitor: { enabled: false },
 } satisfies Libp2pOptions
+
+/** Returns the transports of a node that only dials: TCP and WebSockets, both with a fallback to small packets. */
+export const diallingTransports = (
+  path: WebPath,
+  smallPackets: SmallPackets,
+): NonNullable<Libp2pOptions['transports']> => [
+  (components: Parameters<ReturnType<typeof tcp>>[0]) =>
+    smallPackets.around(obeyingSmallPackets(tcp()(components))),
+  (components: Parameters<ReturnType<typeof webSockets>>[0]) =>
+    smallPackets.around(webSockets(path)(components)),
+]
 
 export const connectionManager = {
   dialTimeout: DIAL_MS_MAX,

@@ -9,6 +9,7 @@ import type { PeerId } from '../ids.ts'
 import { DIAL_MS_MAX } from '../limits.ts'
 import { type Answered, PROTOCOL, withoutPeer } from '../successor/messages.ts'
 import type { Channel } from '../transport.ts'
+import { WEB_PATHS } from '../web-addresses.ts'
 import { firstOf, NEXT_MS } from './address-race.ts'
 import { CHANNEL } from './connections.ts'
 import { dialler } from './dialler.ts'
@@ -16,10 +17,16 @@ import { loadPrivateKey } from './identity.ts'
 import { InteractiveChannel } from './interactive-channel.ts'
 import { startedOn } from './node.ts'
 import { isRelayed } from './relay.ts'
-import { connectionManager, stack } from './stack.ts'
+import { SmallPackets } from './small-packets.ts'
+import { connectionManager, diallingTransports, stack } from './stack.ts'
+import type { WebListener } from './web-listener.ts'
+import { dialMsFor, webSockets } from './web-sockets.ts'
 
 /** The most connections that a successor accepts at once. A caller that is refused calls again later. */
 const CALLERS_MAX = 256
+
+/** It outlives the node of one call, because only the next call can try small packets after a stalled handshake. */
+const smallPackets = new SmallPackets()
 
 /**
  * Calls the addresses as `Strangers.call` describes. The node ends when the channel closes.
@@ -33,6 +40,7 @@ export async function callStranger(
   const libp2p = await createLibp2p({
     ...stack,
     privateKey: loadPrivateKey(privateKey),
+    transports: diallingTransports(WEB_PATHS.peer, smallPackets),
     connectionManager,
     connectionGater: {
       denyDialMultiaddr: () => false,
@@ -42,7 +50,7 @@ export async function callStranger(
   })
   const stop = (): void => void Promise.resolve(libp2p.stop()).catch(() => {})
   const direct = [...new Set(addresses.filter((each) => !isRelayed(each)).map(withoutPeer))]
-  const afterMs = DIAL_MS_MAX + NEXT_MS * direct.length
+  const afterMs = dialMsFor(direct, DIAL_MS_MAX + NEXT_MS * direct.length)
   try {
     const answered = await firstOf(direct, {
       signal: AbortSignal.timeout(afterMs),
@@ -69,13 +77,14 @@ export async function callStranger(
  */
 export async function listenForCallers(
   privateKey: Uint8Array,
-  listen: readonly string[],
+  { listen, web }: { readonly listen: readonly string[]; readonly web?: WebListener | undefined },
   onCall: (channel: Channel) => void,
 ): Promise<() => Promise<void>> {
   const libp2p = await startedOn(listen, () =>
     createLibp2p({
       ...stack,
       privateKey: loadPrivateKey(privateKey),
+      transports: [...stack.transports, webSockets(WEB_PATHS.peer, web)],
       addresses: { listen: [...listen] },
       connectionManager: { ...connectionManager, maxConnections: CALLERS_MAX },
       connectionGater: { denyDialPeer: () => true },

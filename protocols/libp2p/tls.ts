@@ -4,6 +4,7 @@
  */
 import { connect, TLSSocket, type TLSSocketOptions } from 'node:tls'
 import type {
+  Connection,
   ConnectionEncrypter,
   MessageStream,
   PeerId,
@@ -12,16 +13,20 @@ import type {
 } from '@libp2p/interface'
 import type { tls as libp2pTls } from '@libp2p/tls'
 import { toMessageStream, toNodeDuplex } from '@libp2p/tls/utils'
-import { type Certificate, issueCertificate, verifyCertificate } from './certificate.ts'
+import { type Certificate, issueCertificate, startsIn, verifyCertificate } from './certificate.ts'
+import type { CloneGuard } from './clone-guard.ts'
 
-export type Components = Parameters<ReturnType<typeof libp2pTls>>[0]
+export type Components = Parameters<ReturnType<typeof libp2pTls>>[0] & {
+  readonly connectionManager: { getConnections(peer: PeerId): Connection[] }
+}
 
 const PROTOCOL = '/tls/1.0.0'
 /** The ALPN value that says that no muxer is negotiated in the handshake. */
 const NO_MUXER = 'libp2p'
 
+/** Creates the encrypter. Only a peer's main node has a `guard` against clones. */
 export const tls =
-  () =>
+  (guard?: CloneGuard) =>
   (components: Components): ConnectionEncrypter => {
     let issued: Promise<Certificate> | undefined
     const secure = async (
@@ -29,7 +34,7 @@ export const tls =
       isServer: boolean,
       { remotePeer: expected, signal, skipStreamMuxerNegotiation }: SecureConnectionOptions = {},
     ): Promise<SecuredConnection> => {
-      issued ??= issueCertificate(components.privateKey).catch((error: unknown) => {
+      issued ??= issueCertificate(components.privateKey, guard?.ownStarts).catch((error: unknown) => {
         issued = undefined
         throw error
       })
@@ -43,6 +48,7 @@ export const tls =
         rejectUnauthorized: false,
       }
       signal?.throwIfAborted()
+      const begunMs = performance.now()
       const duplex = toNodeDuplex(connection)
       const ALPNCallback: TLSSocketOptions['ALPNCallback'] = ({ protocols }) =>
         protocols.find((each) => muxers.has(each)) ?? protocols.find((each) => each === NO_MUXER)
@@ -53,6 +59,14 @@ export const tls =
       // Errors may also follow after the handshake.
       socket.on('error', (error) => connection.abort(error))
       const remotePeer = await proven(socket, expected, signal)
+      if (guard !== undefined) {
+        const starts = startsIn(socket.getPeerCertificate()?.subject?.OU)
+        await guard.admit({ peer: remotePeer, connection, starts, begunMs }, (peer) =>
+          components.connectionManager.getConnections(peer),
+        )
+        signal?.throwIfAborted()
+        if (socket.destroyed) throw new Error('the connection ended in the TLS handshake')
+      }
       const streamMuxer = muxers.get(socket.alpnProtocol || NO_MUXER)
       return { remotePeer, streamMuxer, connection: toMessageStream(connection, socket) }
     }

@@ -8,6 +8,7 @@ import type { Connection, Libp2p, Stream } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { bulkAnswer, bulkAsk, bulkInvitation, PROTOCOL as BULK } from '../bulk/messages.ts'
+import type { Clone, Clones } from '../clones.ts'
 import { failureOf, type Failure } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
 import {
@@ -30,6 +31,7 @@ import {
   type Service,
   type Transport,
 } from '../transport.ts'
+import { withWebAddress } from '../web-addresses.ts'
 import { BulkPacer } from './bulk-pacer.ts'
 import type { BulkSockets } from './bulk-sockets.ts'
 import { StreamChannel } from './channel.ts'
@@ -44,8 +46,10 @@ import { failureOfOpening, MessageStream } from './message-stream.ts'
 import { isRelayed } from './relay.ts'
 import { answerRequests, RequestCounts, Requester } from './requests.ts'
 import { PacketLoss } from './packet-loss.ts'
+import { fitWindow, isWebSocket } from './proxied.ts'
 import { RoundTrips } from './round-trips.ts'
 import type { Shaper } from './shaper.ts'
+import type { SmallPackets } from './small-packets.ts'
 import { needOf, dialAllowanceMs } from '../keep-alive.ts'
 
 type Log = (line: string) => void
@@ -63,6 +67,9 @@ type Options = {
   readonly isRelay: (peer: PeerId) => boolean
   /** Whether bulk data (chunks and guests' memory) is slowed down before it fills a link's queue. */
   readonly pacesBulk: boolean
+  readonly webAddress: string | undefined
+  readonly smallPackets: SmallPackets
+  readonly clones: Clones
 }
 
 export class Libp2pTransport implements Transport {
@@ -71,8 +78,7 @@ export class Libp2pTransport implements Transport {
   readonly #gate: Gate
   readonly #log: Log
   readonly connections: Connections
-  readonly #relayed: () => string[]
-  readonly #confirmAddresses: () => void
+  readonly #options: Options
   readonly #sockets: BulkSockets
   readonly #channels = new Map<string, NonNullable<Service['channel']>>()
   readonly #roundTrips: RoundTrips
@@ -91,14 +97,13 @@ export class Libp2pTransport implements Transport {
   #closed = false
 
   constructor(libp2p: Libp2p, gate: Gate, log: Log, options: Options) {
-    const { dialler, lookUp, sockets, shaper, relayed, pacesBulk } = options
+    const { dialler, lookUp, sockets, shaper, pacesBulk } = options
     this.self = libp2p.peerId.toString()
     this.#libp2p = libp2p
     this.#gate = gate
     this.#log = log
     this.#removalNotices = new RemovalNotices(gate, log)
-    this.#relayed = relayed
-    this.#confirmAddresses = options.confirmAddresses
+    this.#options = options
     this.#sockets = sockets
     this.connections = new Connections(libp2p, { gate, dialler, lookUp, log })
     this.#roundTrips = new RoundTrips(
@@ -127,7 +132,8 @@ export class Libp2pTransport implements Transport {
       const opened = await this.#openSocket(peer, PULSE)
       return opened?.ok === true ? opened.value : undefined
     }
-    this.#pacer = new BulkPacer({ transport: this, shaper, minRttMs, openPulseSocket })
+    const isProxied = (peer: PeerId): boolean => this.#isProxied(peer)
+    this.#pacer = new BulkPacer({ transport: this, shaper, minRttMs, openPulseSocket, isProxied })
     if (pacesBulk) this.#pacer.start()
     libp2p.addEventListener('connection:open', ({ detail }) => {
       this.#removalNotices.greet(detail)
@@ -305,6 +311,14 @@ export class Libp2pTransport implements Transport {
     return address === undefined ? undefined : this.#packetLoss.to(address)
   }
 
+  dropsLargePackets(peer: PeerId): boolean {
+    return this.connections.to(peer).some((connection) => this.#options.smallPackets.isNarrow(connection))
+  }
+
+  clones(): Clone[] {
+    return this.#options.clones.active(performance.now())
+  }
+
   bulkBytes(peer: PeerId): Bulk {
     const { sentBytes, readBytes } = this.#shaper.flow(peer)
     return { sentBytes, receivedBytes: readBytes }
@@ -312,16 +326,17 @@ export class Libp2pTransport implements Transport {
 
   addresses(): string[] {
     // A joining peer stores this list. If a new address were missing from it, that peer might never reach the mesh.
-    this.#confirmAddresses()
-    return [...this.ownAddresses(), ...this.#relayed()]
+    this.#options.confirmAddresses()
+    return [...this.ownAddresses(), ...this.#options.relayed()]
   }
 
   /** Returns the addresses on which this peer listens, without those through relays. */
   ownAddresses(): string[] {
-    return this.#libp2p
+    const direct = this.#libp2p
       .getMultiaddrs()
       .map(String)
       .filter((address) => !isRelayed(address))
+    return withWebAddress(direct, this.#options.webAddress, this.self)
   }
 
   path(peer: PeerId): Path | undefined {
@@ -386,7 +401,7 @@ export class Libp2pTransport implements Transport {
     if (!this.#sockets.mayTry(to)) return undefined
     const control = await this.connections.connect(to, true).catch(() => undefined)
     const host = control?.direct === true ? hostOf(control) : undefined
-    if (host === undefined) return undefined
+    if (host === undefined || this.dropsLargePackets(to)) return undefined
     const answer = await new Promise<Outcome<Uint8Array>>((resolve) =>
       this.request(to, BULK, bulkAsk.encode({ protocol, lanes: !isPulses }), BULK_ASK_MS, resolve),
     )
@@ -411,6 +426,8 @@ export class Libp2pTransport implements Transport {
     try {
       const { protocol, lanes = false } = bulkAsk.decode(frame)
       if (!this.#channels.has(protocol)) return failed({ code: 'UNSUPPORTED', what: protocol })
+      // A bulk socket would send large packets, so the other peer has to use a stream.
+      if (this.dropsLargePackets(from)) return failed({ code: 'UNSUPPORTED', what: 'bulk sockets' })
       const load = protocol === PULSE ? 'pulses' : lanes && this.#pacer.isFar(from) ? 'lanes' : 'bulk'
       const issued = this.#sockets.issue(from, protocol, load)
       return issued === undefined
@@ -455,7 +472,17 @@ export class Libp2pTransport implements Transport {
     relayed: boolean,
     blame: (why: string) => void,
   ): StreamChannel {
+    if (this.#isProxied(peer)) fitWindow(stream, () => this.minRttMs(peer) ?? 0)
     return new StreamChannel(stream, { peer, relayed, pace: this.#shaper.channelPace(peer), blame })
+  }
+
+  /** Whether traffic with a peer passes a WebSocket of this peer, which may also be the one to a relay. */
+  #isProxied(peer: PeerId): boolean {
+    const connections = this.connections.to(peer)
+    const isDirect = connections.some(({ direct }) => direct)
+    const toRelays = (): Connection[] =>
+      this.#libp2p.getConnections().filter(({ direction }) => direction === 'outbound')
+    return (isDirect ? connections : toRelays()).some(isWebSocket)
   }
 
   #handle(
@@ -528,7 +555,10 @@ const newStream = (connection: Connection, protocol: string): Promise<Stream> =>
 
 /**
  * Returns the address or DNS name of the other end of a TCP connection. A name may resolve to another host, which lacks
- * the key of a bulk socket, so a stream is then used instead.
+ * the key of a bulk socket, so a stream is then used instead. A WebSocket has no such address, because only proxies may
+ * reach its ends.
  */
-const hostOf = ({ remoteAddr }: Connection): string | undefined =>
-  /^\/(?:ip|dns)[46]?\/([^/]+)\/tcp\/\d+/.exec(remoteAddr.toString())?.[1]
+const hostOf = (connection: Connection): string | undefined =>
+  isWebSocket(connection)
+    ? undefined
+    : /^\/(?:ip|dns)[46]?\/([^/]+)\/tcp\/\d+/.exec(connection.remoteAddr.toString())?.[1]

@@ -4,7 +4,7 @@
  */
 import { codec } from '../codec.ts'
 import { address } from '../join/messages.ts'
-import { boolean, list, record, type Of } from '../shape.ts'
+import { boolean, list, optional, record, type Of } from '../shape.ts'
 
 export const PROTOCOL = '/godwit/reach/1'
 
@@ -24,6 +24,8 @@ const answer = record({
   dialled: boolean,
   /** The answering peer is reachable itself, as far as it knows, and can be a relay. */
   relays: boolean,
+  /** The answering peer has found that the path between the two drops large packets. Only the end that dials finds out. */
+  dropsLargePackets: optional(boolean),
 })
 
 export type ReachAnswer = Of<typeof answer>

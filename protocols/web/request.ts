@@ -43,23 +43,42 @@ const keeping = new Map<string, Agent>()
  * the URL.
  */
 export async function request(url: URL, terms: WebRequest): Promise<IncomingMessage> {
-  const { settings, signal } = terms
-  waitForSlowAddresses()
-  const proxy = proxyFor(url, settings)
-  if (url.protocol === 'https:' || proxy?.scheme === 'https') trustHostCertificates(settings)
-  try {
-    const answer = await untilAborted(signal, send(url, terms, proxy))
+  return throughProxy(url, terms, async (path, proxy) => {
+    const answer = await send(url, terms, path)
     if (proxy === undefined || answer.statusCode !== 407) return answer
     answer.destroy()
     throw Object.assign(new Error('a login is required'), { statusCode: 407 })
+  })
+}
+
+/** `trustsAnyone` skips the check of the server's certificate. The certificate of a proxy is always checked. */
+type PathTerms = Omit<WebRequest, 'body' | 'headers' | 'method'> & { readonly trustsAnyone?: boolean }
+
+/**
+ * Calls `use` with the request options that lead to a URL, directly or through the host's proxy.
+ * @throws The same as `request`.
+ */
+export async function throughProxy<T>(
+  url: URL,
+  terms: PathTerms,
+  use: (path: RequestOptions, proxy: Proxy | undefined) => Promise<T>,
+): Promise<T> {
+  const { settings, signal, trustsAnyone = false } = terms
+  waitForSlowAddresses()
+  const proxy = proxyFor(url, settings)
+  if ((url.protocol === 'https:' && !trustsAnyone) || proxy?.scheme === 'https')
+    trustHostCertificates(settings)
+  try {
+    const used = pathTo(url, terms, proxy).then((path) => use(path, proxy))
+    return await untilAborted(signal, used)
   } catch (error) {
     throw proxy === undefined ? withReason(error) : proxyError(proxy, withReason(error))
   }
 }
 
-async function send(url: URL, terms: WebRequest, proxy: Proxy | undefined): Promise<IncomingMessage> {
+function send(url: URL, terms: WebRequest, path: RequestOptions): Promise<IncomingMessage> {
   const { body, headers, method = body === undefined ? 'GET' : 'POST', signal } = terms
-  const options = { method, headers, signal, ...(await pathTo(url, terms, proxy)) }
+  const options = { method, headers, signal, ...path }
   return new Promise((resolve, reject) => {
     const open = url.protocol === 'https:' ? tlsRequest : plainRequest
     const sent = open(url, options, resolve).on('error', reject)
@@ -71,8 +90,9 @@ async function send(url: URL, terms: WebRequest, proxy: Proxy | undefined): Prom
   })
 }
 
-async function pathTo(url: URL, terms: WebRequest, proxy: Proxy | undefined): Promise<RequestOptions> {
+async function pathTo(url: URL, terms: PathTerms, proxy: Proxy | undefined): Promise<RequestOptions> {
   const isTls = url.protocol === 'https:'
+  const trust = terms.trustsAnyone === true && { rejectUnauthorized: false }
   const agentWith = (address?: string): Agent => {
     const keepAlive = terms.keepsConnection === true
     const options = { keepAlive, ...(address && { proxyEnv: { http_proxy: address, https_proxy: address } }) }
@@ -81,20 +101,24 @@ async function pathTo(url: URL, terms: WebRequest, proxy: Proxy | undefined): Pr
     if (keepAlive) keeping.set(key, agent)
     return agent
   }
-  if (proxy === undefined) return { agent: agentWith(), lookup: terms.lookup }
+  if (proxy === undefined) return { agent: agentWith(), lookup: terms.lookup, ...trust }
   const { hostname, password, port, scheme, user } = proxy
   if (scheme === 'http' || scheme === 'https') {
     const login = user + password === '' ? '' : `${encodeURIComponent(user)}:${encodeURIComponent(password)}@`
     return {
       agent: agentWith(`${scheme}://${login}${hostname}:${port}`),
       ...(isTls && { timeout: TUNNEL_MS }),
+      ...trust,
     }
   }
   const host = bareHost(url)
   const defaultPort = isTls ? 443 : 80
   const socket = await socksTunnel(proxy, host, Number(url.port || defaultPort))
   const name = isIP(host) === 0 ? { servername: host } : {}
-  return { defaultPort, createConnection: () => (isTls ? connectTls({ socket, host, ...name }) : socket) }
+  return {
+    defaultPort,
+    createConnection: () => (isTls ? connectTls({ socket, host, ...name, ...trust }) : socket),
+  }
 }
 
 /** Connects to a server through a SOCKS proxy. With socks4a and socks5h, the proxy resolves the server's name. */
@@ -136,7 +160,8 @@ const withReason = (error: unknown): NetworkError =>
 /** Returns an error that names the proxy. It replaces the libraries' errors, which contain the proxy's credentials. */
 function proxyError(proxy: Proxy, { code, message, statusCode }: NetworkError): Error {
   const name = describeProxy(proxy)
-  if (statusCode === 407 || /authentication/i.test(message))
+  // tinyproxy answers a wrong password with 401.
+  if (statusCode === 407 || statusCode === 401 || /authentication/i.test(message))
     return new SettingError(`${name} ${proxy.user === '' ? 'asks for a login' : 'refuses the login'}`)
   if (statusCode !== undefined) return new Error(`${name} answers ${statusCode}`)
   return Object.assign(new Error(`through ${name}: ${message.replaceAll(/\/\/\S*@/g, '//')}`), { code })

@@ -139,6 +139,18 @@ const ROWS = [
     otherwise: 'listen with the port after that',
   },
   {
+    key: 'webSocket.url',
+    kind: 'text',
+    summary: 'https://HOST[:PORT] at which sites that may only use HTTPS reach this peer, or off',
+    otherwise: 'off',
+  },
+  {
+    key: 'webSocket.listen',
+    kind: 'text',
+    summary: 'address:port to which that URL leads: plain HTTP from a reverse proxy, or HTTPS from peers',
+    otherwise: '127.0.0.1:4715',
+  },
+  {
     key: 'copyPorts',
     byFleet: true,
     kind: 'text',

@@ -19,6 +19,7 @@ import { parseDays, parseRate, parseTime, type Rule } from '../../../protocols/r
 import { keyInLine } from '../../../protocols/signatures.ts'
 import { PLAIN } from '../../../storage/files/chunks/frame-keys.ts'
 import { type Key, nested } from './config-keys.ts'
+import { webAddressOf } from '../typed-address.ts'
 import { interfaceName } from './interface-name.ts'
 import { parseBudget, parseBytes, parseQuota } from './quota.ts'
 import { isTimeZone } from './wall-time.ts'
@@ -216,6 +217,19 @@ export const SCHEMAS = {
   joinListen: someAddresses,
   bulkListen: orOff(listOf(z.union([z.tuple([z.literal('off')]), addresses.min(1)]))),
   operatorListen: orOff(listOf(z.union([z.tuple([z.literal('off')]), addresses.min(1)]))),
+  'webSocket.url': orOff(
+    z
+      .string()
+      .max(256)
+      .refine(
+        (text) => text === 'off' || webAddressOf(text) !== undefined,
+        'must be https://HOST or https://HOST:PORT without a path, or off',
+      ),
+  ),
+  'webSocket.listen': z
+    .string()
+    .max(256)
+    .refine((text) => text !== 'off' && isHttpAddress(text), 'must be address:port, such as 127.0.0.1:4715'),
   tunnelPort: z.int().min(1).max(65_535),
   copyPorts: z.string().refine(isPortRange, 'must be a range of ports: 4800-4999'),
   mdns: boolean,

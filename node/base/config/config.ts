@@ -302,6 +302,8 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     joinListen: listen.map((address) => higher(address, 1)),
     bulkListen: listen.map((address) => higher(address, 2)),
     operatorListen: listen.map((address) => higher(address, OPERATOR_PORT_ABOVE)),
+    'webSocket.url': 'off',
+    'webSocket.listen': '127.0.0.1:4715',
     copyPorts: '4800-4999',
     tunnelPort: 4714,
     mdns: true,

@@ -555,6 +555,12 @@ export const EVENTS = {
     ({ freeMiB }) => `the disk of the data folder has room again: ${freeMiB} MiB are free`,
   ),
   'clock-off': worded('warn', 'host', 'peer', 'the clock of this host is 3 min ahead'),
+  'clone-refused': worded(
+    'warn',
+    'host',
+    'peer',
+    'two machines act as till: quay keeps the machine at 192.0.2.7, which it knew first, and refuses the clone at 192.0.2.8',
+  ),
   'history-unwritable': ofHost<Why>(
     'warn',
     ({ why }) => `the history of load is not written until the disk works again: ${why}`,

@@ -13,6 +13,7 @@ import type { Session } from '../session.ts'
 import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
 import { spelled } from '../../../protocols/phrases.ts'
+import { SMALL_PACKETS_ADVICE } from '../../../protocols/small-packets-advice.ts'
 
 const KEEPS =
   'It keeps its options in /etc/godwit/config.yaml, or ~/.config/godwit/config.yaml without root, unless that file exists, or ' +
@@ -102,7 +103,11 @@ async function join(session: Session, read: Read, token: Token, site: string): P
     import('../../cluster/data-folder/init.ts'),
     import('../../../protocols/join/token.ts'),
   ])
-  const options = { token: encodeToken({ site: undefined, ...token }), site, name }
+  const onSmallPackets = (): void =>
+    session.note(
+      `warning: the path to the mesh drops large packets. Godwit works around that, but downloads and guests may hang. To mend it, ${SMALL_PACKETS_ADVICE}`,
+    )
+  const options = { token: encodeToken({ site: undefined, ...token }), site, name, onSmallPackets }
   const first: Outcome<Join> = await joinMesh(config, {
     ...options,
     asksAboutSite: isAtTerminal(session) && token.site === undefined,

@@ -11,6 +11,7 @@ import type { Firewall } from '../../drivers/network/firewalls.ts'
 import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { type Finding, type Found, ok, problem, skipped, warning } from './finding.ts'
 import { judgeOffice, type OfficeFacts } from './office.ts'
+import { judgePacketSizes, judgeWebAddresses, type WebTrial } from './paths.ts'
 import type { StoragePlace } from './storage-places.ts'
 
 export type Facts = {
@@ -28,6 +29,7 @@ export type Facts = {
   /** The names of the sites with peers that are admins of the mesh. */
   readonly trustedSites?: readonly string[] | undefined
   readonly office?: OfficeFacts | undefined
+  readonly webTrials?: readonly WebTrial[]
   readonly missingTools: readonly { readonly tool: string; readonly package: string }[]
   readonly missingForCopies: Facts['missingTools']
   readonly qemu: string
@@ -461,6 +463,17 @@ export const CHECKS: readonly Check[] = [
         ),
       ]
     },
+  },
+  {
+    name: 'https',
+    looksAt:
+      'whether the peers that have a `webSocket.url` can be reached there, through the proxy of this host',
+    judge: ({ webTrials = [] }) => judgeWebAddresses(webTrials),
+  },
+  {
+    name: 'mtu',
+    looksAt: 'whether a path to another peer drops large packets',
+    judge: ({ peer }) => judgePacketSizes(typeof peer === 'string' ? [] : peer.dialBacks),
   },
   {
     name: 'clock',

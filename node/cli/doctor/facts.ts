@@ -34,6 +34,7 @@ import { lastLine, outputOf } from '../../../storage/files/workers/subprocess.ts
 import { readHostFolder } from '../../vm/container-folders.ts'
 import { mayHaveJoinFiles } from '../boxes/join-files.ts'
 import { absenceOf } from '../../cluster/data-folder/absence.ts'
+import { tryWebAddresses } from './paths.ts'
 import { storagePlaces } from './storage-places.ts'
 
 const TOOL_MS = 5_000
@@ -49,11 +50,12 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
   const known = await unless(['DAEMON_UNREACHABLE'], askPeer(session))
   const absence = known === undefined ? absenceOf(config) : undefined
   const missing = missingTools([mainProgram(), ...GUEST_TOOLS])
-  const [accelerator, qemu, isClockSynchronised, names] = await Promise.all([
+  const [accelerator, qemu, isClockSynchronised, names, webTrials] = await Promise.all([
     acceleratorOf(config, known?.status),
     missing.length > 0 ? '' : qemuVersion(),
     clockState(),
     resolveNames(config, known?.peers ?? []),
+    tryWebAddresses(known?.peers ?? []),
   ])
   const host = procFacts({ folder: existing(dataDir) })
   const { bridges: found, hardware = [], uefi, vlans } = hostAbilities(undefined)
@@ -107,6 +109,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     isClockSynchronised,
     disk: { ...host.disk(), isMemory: isInMemory(existing(dataDir)) },
     names,
+    webTrials,
     networks:
       known &&
       (await networkFacts(
@@ -166,7 +169,7 @@ async function qemuVersion(): Promise<string> {
 
 type Port = { readonly key: string; readonly address: string; readonly port: number }
 
-function portsOf({ bulkListen, http, joinListen, listen }: Config): Port[] {
+function portsOf({ bulkListen, http, joinListen, listen, webSocket }: Config): Port[] {
   const rows = Object.entries({ listen, joinListen, bulkListen }).flatMap(([key, addresses]) =>
     addresses.map((text) => ({ key, text })),
   )
@@ -174,8 +177,15 @@ function portsOf({ bulkListen, http, joinListen, listen }: Config): Port[] {
     const [, kind, host = '', , port = ''] = text.split('/')
     return { key, address: kind === 'ip4' && host !== '0.0.0.0' ? host : '', port: Number(port) }
   })
-  const [, address = '', port = ''] = /^(.*):(\d+)$/.exec(http.listen) ?? []
-  const all = [...ports, { key: 'http.listen', address, port: Number(port) }].filter((each) => each.port > 0)
+  const servers = {
+    'http.listen': http.listen,
+    'webSocket.listen': webSocket.url === 'off' ? '' : webSocket.listen,
+  }
+  for (const [key, text] of Object.entries(servers)) {
+    const [, address = '', port = ''] = /^(.*):(\d+)$/.exec(text) ?? []
+    ports.push({ key, address, port: Number(port) })
+  }
+  const all = ports.filter((each) => each.port > 0)
   // Duplicates are removed, because the IPv4 and IPv6 addresses share a port.
   return [...new Map(all.map((each) => [JSON.stringify(each), each])).values()]
 }

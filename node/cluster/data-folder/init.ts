@@ -13,6 +13,7 @@ import { FORMAT, openUnlessAbsent, privateKeyOf, write, writeIdentity, type Open
 import { attemptsIn, attemptsOp, mayHaveAdmitted, withAttempt } from './join-attempts.ts'
 import { dice } from './dice.ts'
 import { initialLogs } from './initial-logs.ts'
+import { forgetStartsOp } from './lineage.ts'
 
 export type Joined = { readonly mesh: string; readonly peer: string; readonly site: string }
 /** The result of a join. If the join has created a new site, `sitesBefore` lists the sites that the mesh had before. */
@@ -25,10 +26,12 @@ type JoinOptions = {
   readonly name: string
   /** Fail with SITE_NEW rather than create a site that the token does not name. */
   readonly asksAboutSite?: boolean
+  /** Called if the mesh could be reached only with small packets. */
+  readonly onSmallPackets?: () => void
 }
 
-/** The timeout of a join: twice the time for six round trips over a slow link and one commit in the mesh's group. */
-const JOIN_MS = 20_000
+/** The timeout of a join: a dial that stalls, another with small packets over a slow link, and one commit in the mesh's group. */
+const JOIN_MS = 30_000
 
 /** Founds a new mesh, with this peer as its first, and a new site. */
 export const initialise = (config: Config, names: { site: string; name: string }): Promise<Outcome<Joined>> =>
@@ -54,7 +57,7 @@ export const initialise = (config: Config, names: { site: string; name: string }
  * token changes nothing.
  */
 export async function joinMesh(config: Config, options: JoinOptions): Promise<Outcome<Join>> {
-  const { site, name, asksAboutSite = false } = options
+  const { site, name, asksAboutSite = false, onSmallPackets } = options
   const decoded = decodeToken(options.token)
   if (!decoded.ok) return decoded
   const token = decoded.value
@@ -81,9 +84,9 @@ export async function joinMesh(config: Config, options: JoinOptions): Promise<Ou
       ...(before.unanswered.length > 0 && { unanswered: before.unanswered }),
     }
     // Imported here, because `init` needs no network: without these packages it takes half the time.
-    const { requestJoin } = await import('../../../protocols/libp2p/join-listener.ts')
+    const { requestJoin } = await import('../../../protocols/libp2p/join-request.ts')
     const askAt = (at: Partial<Token>) =>
-      requestJoin({ token: { ...token, ...at }, privateKey, hello, timeoutMs: JOIN_MS })
+      requestJoin({ token: { ...token, ...at }, privateKey, hello, timeoutMs: JOIN_MS, onSmallPackets })
     let welcome = await askAt({})
     for (const deputy of token.deputies ?? []) {
       // Another peer named in the token is tried only if no connection was made. Any other failure is a real answer, or
@@ -103,6 +106,7 @@ export async function joinMesh(config: Config, options: JoinOptions): Promise<Ou
     const joined = await settle(store, identity, [
       ...peers.map(({ id, addresses }) => knownPeerOp(id, addresses)),
       ...logs,
+      forgetStartsOp,
     ])
     if (!joined.ok) return joined
     // The join is marked as complete last, so that it can be repeated after a crash at any earlier point.

@@ -9,6 +9,7 @@
  *   grants      unconfirmed, until the site's log or an operator confirms them (unconfirmed-grants.ts)
  *   promises    kept, because they can only forbid a start
  *   arrivals    deleted, so that what moves have left here stays: guests may have run on it since the folder was saved
+ *   starts      forgotten, so that peers that have refused this machine as a clone accept it once the other is off
  *   damage      damaged records are quarantined, and missing ones accepted as lost (storage/seal.ts)
  */
 import type { Dice } from '../../../protocols/clock.ts'
@@ -32,6 +33,7 @@ import { resealOp } from '../../../storage/seal.ts'
 import type { Op, Store } from '../../../storage/store.ts'
 import { MESH_GROUP, siteGroupOf } from '../../state/genesis.ts'
 import { checkStore, type FoundMark, isAsNewAsMark } from './binding-check.ts'
+import { forgetStartsOp } from './lineage.ts'
 import { survivingLog } from './recover.ts'
 import { ifUndamaged } from '../raft/open-log.ts'
 
@@ -95,6 +97,7 @@ export function replacement(
     binding,
     ops: [
       ...quarantine,
+      forgetStartsOp,
       ...grants.map(({ vm }) => unconfirmedOp(vm)),
       ...store.recovered(key('arrival')).map(([at]): Op => ({ kind: 'del', key: at })),
       replacedOp({

@@ -18,7 +18,7 @@ export function blamingTransport(
   transport: Transport,
   counts: { badFrame(protocol: string): void },
   bugs?: Pick<Bugs, 'report'>,
-): Transport {
+): Required<Transport> {
   /** Returns the GodwitError that the handler threw, if it did. */
   const run = (from: string, protocol: string, handle: () => void): GodwitError | undefined => {
     try {
@@ -50,6 +50,8 @@ export function blamingTransport(
     bulkBytes: (peer) => transport.bulkBytes(peer),
     path: (peer) => transport.path(peer),
     hostOf: (peer) => transport.hostOf?.(peer),
+    dropsLargePackets: (peer) => transport.dropsLargePackets?.(peer) ?? false,
+    clones: () => transport.clones?.() ?? [],
     addresses: () => transport.addresses(),
     blame: (peer, why) => transport.blame(peer, why),
     serve(protocol, service) {

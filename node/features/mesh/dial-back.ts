@@ -3,6 +3,7 @@
  * are given only the addresses that this peer announces (protocols/reach/messages.ts).
  */
 import { readable } from '../../../protocols/features.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { ADDRESSES_MAX, PROTOCOL, reachAnswer, reachAsk } from '../../../protocols/reach/messages.ts'
 import { parallel, type Routine, suspend } from '../../base/routine.ts'
@@ -11,7 +12,7 @@ import type { Handlers } from './context.ts'
 
 /**
  * The most peers that are asked to dial back. One peer of each other site comes first, because those peers are outside
- * this peer's firewall.
+ * this peer's firewall. A peer behind a path that drops large packets comes before them, so that `doctor` names it.
  */
 const ASKED_MAX = 4
 /** The timeout of a dial-back request. The other peer dials for up to 3 s, and may answer over a slow link. */
@@ -23,8 +24,9 @@ export const DIAL_BACKS = {
     const { transport } = ports
     const connected = observation.liveness.reached(0).flatMap((id) => peers[id] ?? [])
     const firsts = new Set([...Map.groupBy(connected, ({ site }) => site).values()].map(([first]) => first))
+    const isNarrow = (peer: PeerId): boolean => transport.dropsLargePackets?.(peer) === true
     const rank = (peer: (typeof connected)[number]): number =>
-      (peer.site === config.identity.site ? 2 : 0) + (firsts.has(peer) ? 0 : 1)
+      isNarrow(peer.id) ? -1 : (peer.site === config.identity.site ? 2 : 0) + (firsts.has(peer) ? 0 : 1)
     const asked = connected.toSorted((a, b) => rank(a) - rank(b)).slice(0, ASKED_MAX)
     // Relay addresses are not tested, because they reach this peer in any case.
     const own = transport.addresses().filter((address) => !address.includes('/p2p-circuit'))
@@ -39,6 +41,7 @@ export const DIAL_BACKS = {
         site: sites[site]?.name ?? site,
         reached: answer?.dialled ?? null,
         addresses: addresses.map((address) => address.replace(/\/p2p\/.*/, '')),
+        ...((isNarrow(id) || answer?.dropsLargePackets === true) && { dropsLargePackets: true }),
       }
     })
   },

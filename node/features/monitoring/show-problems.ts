@@ -60,6 +60,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   breaches,
   lostVolumes: findLostVolumes(context),
   signers: showSigners(context),
+  clones: context.ports.transport.clones?.(),
   hasUnpublishedSigners: context.border.isClosed && context.agreement.mesh.lacks(FLEETS) !== undefined,
   ...knownAdvice(context),
   witness: context.agreement.site.state.witness,

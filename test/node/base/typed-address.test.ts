@@ -9,6 +9,8 @@ const READ = {
   '2001:DB8::7': '/ip6/2001:db8::7/tcp/4710',
   '[2001:db8::7]:5000': '/ip6/2001:db8::7/tcp/5000',
   '/ip4/192.0.2.7/tcp/5000/p2p/12D3KooW': '/ip4/192.0.2.7/tcp/5000',
+  'HTTPS://Office.example.com/': '/dns/office.example.com/tcp/443/tls/ws',
+  'wss://[2001:db8::7]:8443': '/ip6/2001:db8::7/tcp/8443/tls/ws',
   '/dns4/office.example.com/tcp/4710': '/dns/office.example.com/tcp/4710',
 }
 
@@ -23,7 +25,9 @@ test('anything else is no address', (t) => {
     '192.0.2.256',
     '192.0.2.7:0',
     'office:70000',
-    'https://office',
+    'http://office',
+    'https://office/godwit',
+    'https://me@office',
     'a b',
     '/ip4/192.0.2.7',
   ]

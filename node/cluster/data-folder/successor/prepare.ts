@@ -13,6 +13,7 @@ import { listed } from '../../../base/text.ts'
 import { dice } from '../dice.ts'
 import { addressesOf, settle, withFolder } from '../init.ts'
 import { privateKeyOf } from '../open.ts'
+import { webListenerOf } from '../web-listener.ts'
 import { CallerLogs } from './caller-logs.ts'
 import { planSuccessor, type Succession, type SuccessorOrder } from './first-logs.ts'
 import { haveAllCalled, shortId } from './review.ts'
@@ -56,18 +57,25 @@ export const becomeSuccessor = (
     return settled.ok ? ok(plan.view) : settled
   })
 
-type Listener = Pick<Config, 'listen'> & { readonly privateKey: Uint8Array; readonly siteName: string }
+type Listener = Pick<Config, 'listen' | 'webSocket'> & {
+  readonly privateKey: Uint8Array
+  readonly siteName: string
+}
 
 /** Listens until every site that any caller knows has called, or the time is over. */
 async function collect(
   callers: CallerLogs,
-  { listen, privateKey, siteName }: Listener,
+  { listen, privateKey, siteName, webSocket }: Listener,
   owner: Owner,
 ): Promise<void> {
   const runner = new Runner(systemClock())
-  const close = await listenForCallers(privateKey, listen, (channel) => runner.run(callers.answer(channel)))
-  const begunMs = performance.now()
+  const web = await webListenerOf(webSocket)
+  let close: (() => Promise<void>) | undefined
   try {
+    close = await listenForCallers(privateKey, { listen, web }, (channel) =>
+      runner.run(callers.answer(channel)),
+    )
+    const begunMs = performance.now()
     for (let told = -1; performance.now() < begunMs + owner.waitMs; await sleep(LOOK_MS)) {
       const versions = callers.versions()
       const count = versions.reduce((sum, { holders }) => sum + holders.length, 0)
@@ -76,7 +84,8 @@ async function collect(
     }
   } finally {
     runner.stop()
-    await close()
+    await close?.()
+    await web?.close()
   }
   if (callers.versions().length > 0) return
   const faults = [...callers.faults].map(([peer, why]) => `${shortId(peer)}: ${why}`)

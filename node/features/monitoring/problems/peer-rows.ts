@@ -1,5 +1,7 @@
 /** Defines the problems of the peer that is asked: its membership in the mesh, its logs and its signers. */
+import type { Clone } from '../../../../protocols/clones.ts'
 import { listed } from '../../../base/text.ts'
+import { describeClone } from '../../../observation/clone-text.ts'
 import type { GroupView, PeerView } from '../../../rpc/views.ts'
 import type { PeerName } from '../../../toolkit/lookup.ts'
 import { forWriteFault, makeRoom } from './host-remedies.ts'
@@ -15,6 +17,19 @@ export const PEER_ROWS = {
     on: thisPeer,
     next: () => ['systemctl', 'stop', 'godwit'],
     does: () => 'stop it; after that it can join again with a new token',
+  }),
+  'cloned-peer': row<PeerName & { readonly clone: Clone }>({
+    level: 'act',
+    isApart: true,
+    of: ({ clones = [], peers }) =>
+      clones.flatMap((clone) =>
+        peers.filter(({ id }) => id === clone.peer).map((peer) => ({ ...peer, clone })),
+      ),
+    title: (hosts) => `Two machines act as ${placesOf(hosts)}`,
+    text: ([{ clone }], { status }) =>
+      `${describeClone(status.peer, clone)}. The clone may run the same VMs, so switch it off. To use it as a host, install it anew and join with a token.`,
+    next: ([host]) => ['godwit', 'peer', 'show', placeOf(host)],
+    does: () => 'see the addresses of the machine that is kept',
   }),
   'unconfirmed-recovery': row<NonNullable<Known['status']['unconfirmedRecovery']>>({
     level: 'act',

@@ -1,4 +1,5 @@
 /** Defines the inputs and outputs of a row in the table of problems, and the text helpers that the rows share. */
+import type { Clone } from '../../../../protocols/clones.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../../../rpc/views.ts'
 import type { HostVerdict } from '../../../rpc/operations/placement.ts'
@@ -60,6 +61,7 @@ export type Known = {
    */
   readonly unrecoverable?: ReadonlySet<string>
   readonly signers?: readonly SignerView[]
+  readonly clones?: readonly Clone[] | undefined
   /**
    * Whether this host has signers configured that it cannot publish in the mesh's log, because a peer runs an older
    * release.

@@ -50,6 +50,7 @@ test('the defaults are valid', async (t) => {
     hostCheckSeconds: 60,
     joinDir: '/etc/godwit/join',
     tunnelPort: 4714,
+    webSocket: { url: 'off', listen: '127.0.0.1:4715' },
     mdns: true,
     raft: { vote: true, uplink: '', levelMax: FEATURE_LEVEL },
     pools: {},

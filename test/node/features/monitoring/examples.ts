@@ -71,6 +71,15 @@ function lostDisk(): Known {
 /** By the kind of the problem. */
 export const EXAMPLES: Readonly<Record<string, Known>> = {
   'removed-peer': status({ removed: 'this peer was removed from the mesh by crane' }),
+  'cloned-peer': known(
+    {},
+    {
+      clones: known()
+        .peers.filter(({ self }) => !self)
+        .slice(0, 1)
+        .map(({ id }) => ({ peer: id, kept: '192.0.2.7', refused: ['192.0.2.8'] })),
+    },
+  ),
   'unconfirmed-recovery': status({ unconfirmedRecovery: { generation: '1-3fa9', by: 'arlon/crane' } }),
   'unconfirmed-host': known(
     {},
