@@ -27,7 +27,7 @@ export type WebSocketTerms = {
 }
 
 /** A WebSocket could not be opened. The message is for the operator. */
-export class WebSocketError extends Error {
+class WebSocketError extends Error {
   readonly origin: string
 
   constructor(url: URL, cause: unknown) {
