@@ -206,7 +206,10 @@ export const PEER_ADDRESS: Command = {
       summary: 'the peer that has a new address, or its site if that has one host',
       complete: 'peer',
     },
-    { name: 'address', summary: "an IP address or DNS name; with :PORT if the peer's port has changed; or its webSocket.url" },
+    {
+      name: 'address',
+      summary: "an IP address or DNS name; with :PORT if the peer's port has changed; or its webSocket.url",
+    },
   ],
   options: [DRY_RUN],
   examples: [

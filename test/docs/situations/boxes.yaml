@@ -8,7 +8,7 @@ commands:
     lacks: a checkout and the Debian package; test/drills/box-image.test.ts builds the image
   dd if=dist/godwit-box.img of=/dev/sdX bs=4M conv=fsync:
     lacks: the image and a disk; test/drills/box-image.test.ts writes the image to files
-  "mcopy -i /dev/sdX@@130M tokens/aalst/token ::":
+  'mcopy -i /dev/sdX@@130M tokens/aalst/token ::':
     lacks: the image and a disk; test/drills/box-image.test.ts writes the image to files
   godwit token create --replaces hill/mast --dry-run:
     before: |
