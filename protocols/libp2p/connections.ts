@@ -301,7 +301,7 @@ export class Connections {
     const mayHaveMoved =
       isWorthLookup && dial.lookup !== undefined && this.#lookups.take(dial.lookup, startedMs)
     const { direct, relayed } = await this.#targetsOf(peer, mayHaveMoved)
-    if (relayed.length === 0) return this.#dialDirect(peer, direct, DIAL_MS_MAX)
+    if (relayed.length === 0) return this.#dialDirect(peer, direct, dialMsFor(direct, DIAL_MS_MAX))
     const connection = await this.#upgrade(peer, direct)
     if (connection !== undefined) return connection
     const leftMs = Math.ceil(Math.max(DIRECT_MS, DIAL_MS_MAX - (performance.now() - startedMs)))
@@ -313,7 +313,9 @@ export class Connections {
     const dial = this.#dialOf(peer)
     if (direct.length === 0 || performance.now() < dial.directNotBeforeMs) return undefined
     try {
-      const connection = await this.#dialDirect(peer, direct, DIRECT_MS)
+      // The first attempt must not delay the relay. Later attempts are rare, so they can wait for a web address.
+      const timeoutMs = dial.directFailures > 0 ? dialMsFor(direct, DIRECT_MS) : DIRECT_MS
+      const connection = await this.#dialDirect(peer, direct, timeoutMs)
       dial.directFailures = 0
       return connection
     } catch {
@@ -330,7 +332,7 @@ export class Connections {
     // failure is ignored.
     const joined = await dial.direct?.catch(() => undefined)
     if (joined?.status === 'open') return joined
-    dial.direct = this.#dialler.dial(addresses, { signal: this.#within(dialMsFor(addresses, timeoutMs)) })
+    dial.direct = this.#dialler.dial(addresses, { signal: this.#within(timeoutMs) })
     try {
       const connection = await dial.direct
       dial.goodAddress = connection.remoteAddr.toString()
@@ -363,7 +365,7 @@ export class Connections {
       const { direct, relayed } = await this.#targetsOf(peer, false)
       const connection =
         relayed.length === 0
-          ? await this.#dialDirect(peer, direct, DIAL_MS_MAX)
+          ? await this.#dialDirect(peer, direct, dialMsFor(direct, DIAL_MS_MAX))
           : await this.#upgrade(peer, direct)
       if (connection === undefined || !connection.direct) return control
       // The new connection may be the control connection, because dials share their result and the old one may have

@@ -69,8 +69,17 @@ async function directSocket(url: URL, { onConnect, signal, smallPackets }: WebSo
 }
 
 /** Resolves to the WebSocket, or to the HTTP status of a server that refuses it. */
-function upgrade(url: URL, options: object, signal: AbortSignal): Promise<Opened | number> {
-  const webSocket = new WebSocket(url, { ...options, ...WEB_SOCKET_OPTIONS })
+function upgrade(
+  url: URL,
+  options: { timeout?: number | undefined },
+  signal: AbortSignal,
+): Promise<Opened | number> {
+  // Only the timeout closes a connection to a silent proxy, and ws replaces it with `handshakeTimeout`.
+  const webSocket = new WebSocket(url, {
+    ...options,
+    ...WEB_SOCKET_OPTIONS,
+    handshakeTimeout: options.timeout,
+  })
   const abort = (): void => webSocket.terminate()
   signal.addEventListener('abort', abort, { once: true })
   if (signal.aborted) abort()
