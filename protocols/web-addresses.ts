@@ -6,8 +6,10 @@ import { ADDRESSES_MAX } from './join/messages.ts'
 
 const WEB_ADDRESS = /^\/(?:ip|dns)[46]?\/([^/]+)\/tcp\/(\d+)\/tls\/ws(?:\/p2p\/\w+)?$/
 
-/** The URL path of each listener. The paths are fixed, so that one rule of a reverse proxy covers both. */
-export const WEB_PATHS = { peer: '/godwit/peer', join: '/godwit/join' } as const
+/** The URL path that a reverse proxy must pass on. */
+export const WEB_PREFIX = '/godwit/'
+/** The URL path of each listener. These are no ids of libp2p protocols. */
+export const WEB_PATHS = { peer: `${WEB_PREFIX}peer`, join: `${WEB_PREFIX}join` } as const
 export type WebPath = (typeof WEB_PATHS)[keyof typeof WEB_PATHS]
 
 export const isWebAddress = (address: string): boolean => WEB_ADDRESS.test(address)

@@ -7,6 +7,7 @@
  */
 import { connect, type NetConnectOpts, type Socket } from 'node:net'
 import { WebSocket } from 'ws'
+import { WEB_PREFIX } from '../web-addresses.ts'
 import { webSettings } from './host-settings.ts'
 import { bareHost, proxyFor } from './proxies.ts'
 import { describeError, throughProxy } from './request.ts'
@@ -38,7 +39,7 @@ class WebSocketError extends Error {
 
 /** The likely causes of the HTTP statuses with which a reverse proxy or the peer behind it refuses a WebSocket. */
 const CAUSES: Readonly<Record<number, string>> = {
-  404: 'its reverse proxy must pass /godwit/ on to the peer, with the path unchanged',
+  404: `its reverse proxy must pass ${WEB_PREFIX} on to the peer, with the path unchanged`,
   426: 'its reverse proxy must pass the headers Upgrade and Connection on, with HTTP/1.1',
   502: 'its reverse proxy does not reach the peer',
   503: 'the peer is starting, or has no valid join token',
