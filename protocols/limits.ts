@@ -873,7 +873,7 @@ export const GUEST_DATA_BYTES_MAX = 16 * 1024
  * messages wait behind it for 50 ms at 20 Mbit/s.
  */
 export const GUEST_WINDOW_BYTES = 128 * 1024
-/** With this `oom_score_adj` the OOM killer picks a guest or a container's process before a storage daemon or the peer. */
+/** Guests and containers get this `oom_score_adj`, so that the OOM killer picks them before a storage daemon or the peer. */
 export const OOM_SCORE = 200
 /** How long the ticket for a guest session is valid. The time covers a dial and a lost packet. */
 export const GUEST_TICKET_MS = 15_000

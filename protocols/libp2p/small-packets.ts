@@ -25,7 +25,7 @@ type DialOptions = Parameters<Transport['dial']>[1]
 export type SmallPacketOptions = { readonly smallPackets?: typeof smallPacketSocket }
 type Dial = (address: Multiaddr, options: DialOptions & SmallPacketOptions) => Promise<Connection>
 
-/** With its headers, a segment of this size fits into 1,280 bytes, which is the least that an IPv6 link must carry. */
+/** A TCP segment of this size fits into 1,280 bytes with its headers. Every IPv6 link must carry packets of that size. */
 const SEGMENT_BYTES = 1_200
 /** A handshake that is given up after this long has stalled. The shortest timeout of a dial is somewhat longer. */
 const STALLED_MS = 1_000

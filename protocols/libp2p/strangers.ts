@@ -25,7 +25,7 @@ import { dialMsFor, webSockets } from './web-sockets.ts'
 /** The most connections that a successor accepts at once. A caller that is refused calls again later. */
 const CALLERS_MAX = 256
 
-/** It outlives the node of one call, because only the next call can try small packets after a stalled handshake. */
+/** All calls share this record of stalled handshakes, because only the next call can try small packets after a stall. */
 const smallPackets = new SmallPackets()
 
 /**

@@ -75,7 +75,8 @@ function upgrade(
   options: { timeout?: number | undefined },
   signal: AbortSignal,
 ): Promise<Opened | number> {
-  // Only the timeout closes a connection to a silent proxy, and ws replaces it with `handshakeTimeout`.
+  // The package ws ignores `timeout`, so it gets that value as `handshakeTimeout`. A connection to a silent proxy would
+  // otherwise never close.
   const webSocket = new WebSocket(url, {
     ...options,
     ...WEB_SOCKET_OPTIONS,

@@ -34,13 +34,13 @@ const TRIALS: Readonly<Record<PoolNeed, (path: string, timeoutMs: number) => Pro
     return await hasSparseFiles(file)
   },
   async 'hole-punching'(path, timeoutMs) {
-    // Without `-n` QEMU writes zeros where it cannot punch a hole, and reports success.
+    // The flag `-n` makes qemu-io fail if it cannot punch a hole. It would otherwise write zeros, and report success.
     const { isLate, output } = await runQemuIo(path, 'off', `write -z -u -n 0 ${TRIAL_BYTES}`, timeoutMs)
     if (isLate) throw new Error(`${path} does not answer`)
     return !output.includes('Operation not supported')
   },
   async owners(path) {
-    // Only a peer that runs as root gives its guests users of their own.
+    // The pool needs owners only if the peer runs as root, because other peers give their guests no users of their own.
     if (process.getuid?.() !== 0) return true
     await chown(path, GUEST_ID, GUEST_ID)
     return (await stat(path)).uid === GUEST_ID

@@ -55,12 +55,12 @@ const unnamed = (cards: readonly Card[]): object => ({
 function addressesOf({ address, address6, gateway, gateway6, nameServers = [] }: Card): object | undefined {
   const addresses = [address, address6].filter((each) => each !== undefined)
   if (addresses.length === 0) return undefined
-  // Without netplan, cloud-init attaches all routes to the first address, where an IPv6 route may fail. So the second
-  // address uses the older key `gateway6`, unless its gateway needs `on-link`.
+  // cloud-init attaches all routes to the first address in a guest that lacks netplan, and an IPv6 route may fail there.
+  // So the second address uses the older key `gateway6`, unless its gateway needs `on-link`.
   const hasOwnKey = addresses.length > 1 && gateway6 !== undefined && isNeighbour(gateway6, addresses)
   const routes = [gateway, hasOwnKey ? undefined : gateway6]
     .filter((via) => via !== undefined)
-    // Without netplan, older releases of cloud-init do not understand `to: default`.
+    // Older releases of cloud-init do not understand `to: default` in a guest that lacks netplan.
     .map((via) => ({
       to: isIpv6(via) ? '::/0' : '0.0.0.0/0',
       via,

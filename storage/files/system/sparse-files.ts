@@ -49,7 +49,7 @@ export const punchHoles = (path: string, extents: readonly Extent[], locking: Lo
 export const discardExtents = (path: string, extents: readonly Extent[], locking: Locking): Promise<void> =>
   runOnExtents('discard -q', path, extents, locking)
 
-/** One run of qemu-io handles any number of extents. */
+/** Applies a command of qemu-io to each extent of a file. A single qemu-io process handles all the extents. */
 async function runOnExtents(
   command: string,
   path: string,

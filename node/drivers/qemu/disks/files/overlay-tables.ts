@@ -50,7 +50,7 @@ export async function addTables(path: string, bytes: number, content: Manifest):
   if (tables.length * CLUSTER_BYTES > SPARE_SHARE * (await spareBytes(dirname(path)))) return
   await using file = await open(path, 'r+')
   const used = Math.ceil((await file.stat()).size / CLUSTER_BYTES)
-  // Without sparse files the clusters would take their full size.
+  // The preallocated clusters would take their full size on a file system without sparse files.
   if (!(await hasSparseFiles(file))) return
 
   const entriesOf = (table: number): number =>
