@@ -31,6 +31,14 @@ export const clonedPeers = list(cloned, CLONED_MAX)
 type Machine = Of<typeof machine>
 export type Cloned = Of<typeof cloned>
 
+/** What a peer remembers across restarts, so that it and others can tell clones apart. */
+export type Lineage = {
+  /** The ids of this peer's latest starts, the present one first. */
+  readonly starts: readonly string[]
+  readonly cloned: readonly Cloned[]
+  save(cloned: Cloned[]): void
+}
+
 /** A peer with a clone that still connects, with the addresses of the machines. */
 export type Clone = { readonly peer: PeerId; readonly kept: string; readonly refused: readonly string[] }
 

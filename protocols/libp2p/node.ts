@@ -4,7 +4,7 @@ import { ping } from '@libp2p/ping'
 import type { Multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import type { Broadcast } from '../broadcast.ts'
-import { type Cloned, Clones } from '../clones.ts'
+import { Clones, type Lineage } from '../clones.ts'
 import type { Directory } from '../directory.ts'
 import { failureOf, GodwitError } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
@@ -44,13 +44,8 @@ export type NetworkConfig = {
   readonly announce?: readonly string[]
   /** The listener for peers that connect over HTTPS, if this peer has one. */
   readonly web?: WebListener | undefined
-  /** What this peer remembers for protocols/clones.ts. Without it, the peer shows no starts, as older releases do. */
-  readonly lineage?: {
-    /** The ids of this peer's latest starts, the present one first. */
-    readonly starts: readonly string[]
-    readonly cloned: readonly Cloned[]
-    save(cloned: Cloned[]): void
-  }
+  /** A peer without a lineage shows no starts, as older releases do. */
+  readonly lineage?: Lineage
   /** Whether peers discover each other on the LAN. Default true. */
   readonly mdns?: boolean
   /** Whether peers behind NATs try to connect directly. Default true. */

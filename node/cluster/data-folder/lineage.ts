@@ -3,7 +3,7 @@
  * peers that it has proved. Nothing waits for these writes. If one is lost, a clone only has to be proved again.
  */
 import type { Dice } from '../../../protocols/clock.ts'
-import { type Cloned, clonedPeers, startId, STARTS_MAX } from '../../../protocols/clones.ts'
+import { clonedPeers, type Lineage, startId, STARTS_MAX } from '../../../protocols/clones.ts'
 import { codec } from '../../../protocols/codec.ts'
 import { list, record } from '../../../protocols/shape.ts'
 import { key } from '../../../storage/keyspace.ts'
@@ -11,12 +11,6 @@ import type { Op, Store } from '../../../storage/store.ts'
 
 const STARTS = codec('starts', record({ starts: list(startId, STARTS_MAX) }))
 const CLONES = codec('clones', record({ cloned: clonedPeers }), 128 * 1024)
-
-export type Lineage = {
-  readonly starts: readonly string[]
-  readonly cloned: readonly Cloned[]
-  save(cloned: Cloned[]): void
-}
 
 /** Records a new start of this peer. */
 export function beginLineage(store: Store, dice: Dice): Lineage {

@@ -25,8 +25,10 @@ export const DIAL_BACKS = {
     const connected = observation.liveness.reached(0).flatMap((id) => peers[id] ?? [])
     const firsts = new Set([...Map.groupBy(connected, ({ site }) => site).values()].map(([first]) => first))
     const isNarrow = (peer: PeerId): boolean => transport.dropsLargePackets?.(peer) === true
-    const rank = (peer: (typeof connected)[number]): number =>
-      isNarrow(peer.id) ? -1 : (peer.site === config.identity.site ? 2 : 0) + (firsts.has(peer) ? 0 : 1)
+    const rank = (peer: (typeof connected)[number]): number => {
+      if (isNarrow(peer.id)) return -1
+      return (peer.site === config.identity.site ? 2 : 0) + (firsts.has(peer) ? 0 : 1)
+    }
     const asked = connected.toSorted((a, b) => rank(a) - rank(b)).slice(0, ASKED_MAX)
     // Relay addresses are not tested, because they reach this peer in any case.
     const own = transport.addresses().filter((address) => !address.includes('/p2p-circuit'))
