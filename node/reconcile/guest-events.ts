@@ -65,6 +65,7 @@ export function noteExit(
   if (why === 'crashed' || (why === 'killed' && isUnasked && !host.isEnding)) {
     if (detail !== undefined) countCrash(local, ports.clock.nowMs())
     const cause = why === 'killed' ? 'a signal from outside ended the guest' : 'the guest crashed'
+    local.lastCrash = { why: detail ?? cause, atMs: ports.clock.nowMs() }
     noteFailure(local, { code: 'HYPERVISOR', vm: local.grant?.name ?? local.vm, why: detail ?? cause }, ports)
   }
   return true

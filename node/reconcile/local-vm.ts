@@ -53,6 +53,8 @@ export type LocalVm = {
    * fails a moment later.
    */
   crashes?: { readonly count: number; readonly atMs: number } | undefined
+  /** The guest's last crash. Unlike `failure`, it is kept after the guest has started again. */
+  lastCrash?: { readonly why: string; readonly atMs: number } | undefined
   failure: Failure | undefined
   retryAtMs: number
   /** Whether the guest shut itself down while it was meant to run. */

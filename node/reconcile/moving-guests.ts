@@ -84,6 +84,12 @@ export class MovingGuests {
     return machine.state === 'paused' ? 'stuck' : machine.state
   }
 
+  /** Returns why the guest has crashed on this host since the given time, or undefined if it has not. */
+  crashSince(vm: VmId, sinceMs: number): string | undefined {
+    const { lastCrash } = this.#ports.local(vm)
+    return lastCrash !== undefined && lastCrash.atMs >= sinceMs ? lastCrash.why : undefined
+  }
+
   noteOf(vm: VmId, m: string): MoveNote | undefined {
     const { moveNote } = this.#ports.local(vm)
     return moveNote?.m === m ? moveNote : undefined

@@ -1,4 +1,4 @@
-/** A real Linux guest of the newest layout gets CPUs and memory while it runs, and still moves live. It needs root. */
+/** A real Linux guest of the newest layout gets CPUs and memory while it runs. It needs root. */
 import test from 'ava'
 import { Mesh, must, until } from '../e2e/support.ts'
 import { useQemu10 } from '../guest/qemu-10.ts'
@@ -10,7 +10,7 @@ const ONLINE =
 const FACTS =
   'echo $(nproc) $(($(grep -lx 1 /sys/devices/system/memory/memory*/online | wc -l) * 128)) $(cat /proc/sys/kernel/random/boot_id)'
 
-test.serial('CPUs and memory grow, and outlast a live move and a snapshot', async (t) => {
+test.serial('CPUs and memory grow; the CPUs outlast a live move, and both outlast a snapshot', async (t) => {
   t.timeout(900_000)
   const sites = await openSites({ hosts: { town: ['tower', 'gate'], harbour: [], hill: [] } })
   t.teardown(() => sites.close())
@@ -21,10 +21,14 @@ test.serial('CPUs and memory grow, and outlast a live move and a snapshot', asyn
   const [, , boot] = (await facts()).split(' ')
   const grown = `2 768 ${boot}`
 
-  await typed('vm set web --cpus 2 --memory 768MiB --now')
+  await typed('vm set web --cpus 2 --now')
+  await until('the guest to find the CPU', async () => (await facts()) === `2 512 ${boot}`)
+  await typed('vm move web --to gate --mode live')
+  await typed('vm set web --memory 768MiB --now')
   await until('the guest to find them', async () => (await facts()) === grown)
   await t.throwsAsync(typed('vm set web --memory 640MiB --now'), { message: /cannot be taken out/ })
-  await typed('vm move web --to gate --mode live')
+  // Under KVM such a guest does move live (test/kvm/hosts.test.ts).
+  await t.throwsAsync(typed('vm move web --to tower --mode live'), { message: /memory that was added/ })
   t.is(await facts(), grown)
   await typed('vm snapshot create web noon --memory')
   await typed('vm snapshot restore web noon --yes')

@@ -63,6 +63,15 @@ test('the package is installed, and two peers find KVM', async (t) => {
   await host.godwit('image import counter /mnt/counter.raw')
 })
 
+test('a guest with hot-plugged memory moves live there and back', async (t) => {
+  await host.godwit('vm create web --image counter --memory 512MiB --host quay')
+  await host.godwit('vm set web --memory 640MiB --now')
+  for (const to of ['gate', 'quay'])
+    await countsOn(t, () => host.godwit(`vm move web --to ${to} --mode live`))
+  t.regex(await host.do('tr "\\0" " " </proc/$(pidof qemu-system-x86_64)/cmdline'), /pc-dimm/)
+  await host.godwit('vm delete web --yes')
+})
+
 test('a guest with a bridged card starts, and moves live', async (t) => {
   await host.godwit(
     'vm create web --image counter --memory 32MiB --cpus 2 --host quay --nic bridge=br0,vlan=20,trunks=30-31',

@@ -46,7 +46,7 @@ export const MOVE_COSTS = {
         const engine = transfer?.engine(vm)
         // The estimate assumes a destination that is like this host. The move itself asks its real destination.
         const why =
-          whyNeverLive(record.spec, vms.startedSpec(vm)) ??
+          whyNeverLive(record.spec, vms.startedSpec(vm), engine) ??
           (engine
             ? whyCold(engine, transfer?.platform(arch), cpuModel)
             : 'its host cannot send a running guest')

@@ -202,21 +202,24 @@ const optionsOf = (
   ...(ifBusy && { ifBusy }),
 })
 
-const knownOf = (
+function knownOf(
   { ports, vms }: Context,
   vm: SiteVm,
   { mode, pauseMsMax }: Params<'vm.move'>,
   to: Target,
-): Known => ({
-  mode,
-  pauseMsMax,
-  guest: vms.moving.stateOf(vm.id),
-  wanted: vm.wanted,
-  engine: ports.drivers.of(vm.id).transfer?.engine(vm.id),
-  answered: to.whyCold,
-  limit: whyNeverLive(vm.spec, vms.startedSpec(vm.id)),
-  keepsRest: to.keepsRest,
-})
+): Known {
+  const engine = ports.drivers.of(vm.id).transfer?.engine(vm.id)
+  return {
+    mode,
+    pauseMsMax,
+    guest: vms.moving.stateOf(vm.id),
+    wanted: vm.wanted,
+    engine,
+    answered: to.whyCold,
+    limit: whyNeverLive(vm.spec, vms.startedSpec(vm.id), engine),
+    keepsRest: to.keepsRest,
+  }
+}
 
 /** Returns the warnings that do not prevent a move, but that the operator should see before it starts. */
 function warningsOf(

@@ -48,6 +48,12 @@ export class MoveJob {
   /** The latest speed that was measured while this move was sending data. */
   #bytesPerSecond = Infinity
   #isMoving = true
+  readonly #beganMs: number
+  /**
+   * Why the guest has crashed at the source during this move. The move goes on with the guest that boots afterwards, so
+   * its result would otherwise claim that the guest ran throughout.
+   */
+  #crash: string | undefined
   /** The watch that runs the checks of `--check` after the move. */
   #checking: Checking | undefined
 
@@ -56,6 +62,7 @@ export class MoveJob {
     this.#deps = deps
     this.#source = source
     this.#to = to
+    this.#beganMs = deps.clock.nowMs()
     // The job has the name that the VM has here, also if the move renames the VM.
     const { name } = deps.agreement.site.state.vms[source.vm] ?? source
     deps.jobs.begin(source.m, 'move', name, () => {
@@ -82,9 +89,10 @@ export class MoveJob {
    */
   report(): void {
     if (!this.#isMoving) return
-    const { agreement, clock, jobs } = this.#deps
+    const { agreement, clock, jobs, vms } = this.#deps
     const source = this.#source
     const { m, nowMs, phase, remotePhase, vm } = source
+    if (!hasEnded(source) && !source.isMemorySent) this.#crash ??= vms.moving.crashSince(vm, this.#beganMs)
     jobs.onWait(m)(waitsForBudget(source) ? (source.spent ?? '') : '')
     if (!hasEnded(source))
       return jobs.progress(m, {
@@ -215,6 +223,7 @@ export class MoveJob {
       mode: modeOf(wishes?.mode, isMemorySent && !hasLostMemory),
       rounds: String(round),
       ...(isSurprising && { whyCold: whyCold || 'its guest did not run' }),
+      ...(this.#crash !== undefined && { crashed: `during the move: ${this.#crash}` }),
       ...(phase === 'done' && rest !== undefined && { guest: rest }),
     }
   }

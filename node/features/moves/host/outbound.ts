@@ -202,8 +202,9 @@ export class Outbound {
     source.guest = vms.moving.stateOf(source.vm)
     const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
     source.machine = runningSpec(source.spec, started, this.#bridges)
-    source.limit = started && whyNeverLive(source.spec, started)
-    followEngine(source, this.#deps.drivers.of(source.vm).transfer?.engine(source.vm))
+    const engine = this.#deps.drivers.of(source.vm).transfer?.engine(source.vm)
+    source.limit = started && whyNeverLive(source.spec, started, engine)
+    followEngine(source, engine)
     source.mayBeDirect = hasDirectStream(source.engine) && !this.#deps.isCapped(this.#to.host)
     source.rttMs = transport.rttMs(this.#to.host)
     const { attempt } = source

@@ -2,6 +2,8 @@
  * Handles the two specs of a VM that was changed while its guest ran: the spec for its next start, and the spec of the
  * running machine, which a live move transfers.
  */
+import type { Engine } from '../../../../protocols/move/messages.ts'
+import type { VmSpec } from '../../../vm/spec.ts'
 import { asRunning, changedKeys } from '../../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import { type BridgeMap, withBridges } from './bridge-map.ts'
@@ -27,9 +29,32 @@ export function runningSpec(
     : writeSpec(running)
 }
 
-/** Returns why a VM cannot move live to any host. Both specs are checked, because the guest may restart during its move. */
-export const whyNeverLive = (spec: string, started = spec): string | undefined =>
-  limitOf(specOf({ spec: started }), 'live move') ?? limitOf(specOf({ spec }), 'live move')
+/**
+ * Returns why a VM cannot move live to any host. Both specs are checked, because the guest may restart during its move.
+ * @param started The spec with which the guest was started, if it runs.
+ */
+export function whyNeverLive(
+  spec: string,
+  started: string | undefined,
+  engine: Engine | undefined,
+): string | undefined {
+  const running = specOf({ spec: started ?? spec })
+  return (
+    limitOf(running, 'live move') ??
+    limitOf(specOf({ spec }), 'live move') ??
+    (started === undefined ? undefined : whyNotEmulated(running, engine))
+  )
+}
+
+/**
+ * QEMU's emulator tracks writes during a migration correctly only in the first block of the guest's memory, because it
+ * leaves out a block's offset when it resets its TLB (`cpu_physical_memory_sync_dirty_bitmap` in QEMU 10). With
+ * hot-plugged modules it misses writes, or aborts and ends the guest. A guest that boots gets one block.
+ */
+const whyNotEmulated = ({ pluggedMiB }: VmSpec, engine: Engine | undefined): string | undefined =>
+  pluggedMiB !== undefined && engine?.driver === 'tcg'
+    ? 'without KVM, QEMU loses writes to memory that was added to the running guest; after a restart it moves live'
+    : undefined
 
 /**
  * Returns the spec for which the destination reserves capacity. It has enough CPUs and memory for both the running

@@ -57,6 +57,21 @@ test('a move whose guest had to boot at the destination fails', (t) => {
   t.like(mesh.job('aa-1', job), { state: 'failed', code: 'MOVED_WITHOUT_MEMORY', result: { mode: 'cold' } })
 })
 
+test('a move says that its guest has crashed at the source meanwhile, and the next move does not', (t) => {
+  const mesh = new Mesh()
+  const id = mesh.running('web', 'aa-1')
+  const job = begin(mesh, 'aa-1', 'bb-1')
+  mesh.phaseIs('aa-1', job, 'copying')
+  mesh.host('aa-1').hypervisor.crashGuest(id)
+  mesh.until('it has ended', () => mesh.job('aa-1', job)?.state !== 'running', 120_000)
+  t.like(mesh.job('aa-1', job), { state: 'done', result: { crashed: 'during the move: the guest crashed' } })
+
+  mesh.run(5_000)
+  const back = begin(mesh, 'bb-1', 'aa-1')
+  mesh.until('it is back', () => mesh.job('bb-1', back)?.state === 'done', 120_000)
+  t.is(mesh.job('bb-1', back)?.result['crashed'], undefined)
+})
+
 // The first release does not know `attempt`, so it offers the images of the last round as if the guest had been shut down.
 for (const isRestarted of [false, true])
   test(`a plain offer after the memory was carried is refused${isRestarted ? ', also after a restart of the destination' : ''}`, (t) => {
