@@ -14,8 +14,13 @@ import { archOfMachine, SYSTEMS } from './architectures.ts'
 import { textOf } from '../../base/files.ts'
 import type { Arch } from '../../vm/hardware.ts'
 
-/** The timeout for probing QEMU, which answers in 0.2 s on an idle host. */
+/** The timeout for each step of probing QEMU. A whole probe takes 0.2 s on an idle host. */
 const PLATFORM_MS = 30_000
+/**
+ * The most properties of a CPU that are asked for at once. There are more than a hundred, and on a busy host QEMU's
+ * other commands would time out behind them.
+ */
+const BATCH = 6
 
 const versionSchema = z.object({
   qemu: z.object({ major: z.number(), minor: z.number(), micro: z.number() }),
@@ -28,9 +33,9 @@ const modelsSchema = z.array(
 )
 
 /** Returns the accelerator, version, machine type and CPU of a running QEMU. */
-export async function engineOf(qmp: Qmp, timeoutMs: number): Promise<Required<Omit<Engine, 'cards'>>> {
+export async function engineOf(qmp: Pick<Qmp, 'execute'>): Promise<Required<Omit<Engine, 'cards'>>> {
   const ask = async <T>(schema: z.ZodType<T>, command: string, args = {}): Promise<T> =>
-    schema.parse(await qmp.execute(command, args, timeoutMs))
+    schema.parse(await qmp.execute(command, args, PLATFORM_MS))
   const read = (path: string, property: string) => ask(z.unknown(), 'qom-get', { path, property })
   const [{ qemu }, kvm, [{ 'qom-path': cpu }], type] = await Promise.all([
     ask(versionSchema, 'query-version'),
@@ -49,9 +54,11 @@ export async function engineOf(qmp: Qmp, timeoutMs: number): Promise<Required<Om
   // Only the features of the model `max` are queried, because it has all features that depend on the host. QEMU
   // provides other features, such as topoext, on every host.
   const possible = Object.keys(most.props).filter((name) => most.props[name] === true)
-  const [model, vendor, bits, ...has] = await Promise.all(
-    ['type', 'vendor', 'phys-bits', ...possible].map((property) => read(cpu, property)),
-  )
+  const unread = ['type', 'vendor', 'phys-bits', ...possible]
+  const values: unknown[] = []
+  while (unread.length > 0)
+    values.push(...(await Promise.all(unread.splice(0, BATCH).map((property) => read(cpu, property)))))
+  const [model, vendor, bits, ...has] = values
   return {
     ...engine,
     cpu: {
@@ -80,7 +87,7 @@ export async function platformOf(accelerator: Accelerator, arch: Arch = 'x86-64'
       'QEMU',
       PLATFORM_MS,
     )
-    const { cpu, version } = await engineOf(qmp, PLATFORM_MS)
+    const { cpu, version } = await engineOf(qmp)
     const machines = machinesSchema.parse(await qmp.execute('query-machines', {}, PLATFORM_MS))
     const models = modelsSchema.parse(await qmp.execute('query-cpu-definitions', {}, PLATFORM_MS))
     return {

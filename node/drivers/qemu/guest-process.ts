@@ -12,7 +12,7 @@ import { qemuFailure } from '../common/failures.ts'
 import { type MachineFolder, type MachineRecord, type Processes, readExit } from '../common/machine-folder.ts'
 import { type FenceState, readFence, UNFENCED } from './pairing/fence-files.ts'
 import { connectQmp, type Qmp } from './qmp.ts'
-import { poll, POLL_MS, turns, waitFor } from '../common/waits.ts'
+import { poll, POLL_MS, turns, waitFor, within } from '../common/waits.ts'
 
 /** How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once. */
 const CHECK_MS = 1_000
@@ -29,7 +29,7 @@ const EXIT_MS = 2_000
 /** The time to wait for a killed process to exit. It may still have to write out memory, or wait for a disk. */
 const KILL_MS = 30_000
 /**
- * The timeout for querying QEMU's version and CPU, which normally takes milliseconds. A hung QEMU must not delay the
+ * The time to wait for QEMU's version and CPU, which normally takes milliseconds. A hung QEMU must not delay the
  * adoption of other guests.
  */
 const ENGINE_MS = 5_000
@@ -117,11 +117,12 @@ export class GuestProcess {
     return this.#engine
   }
 
-  /** Queries QEMU for the value of `engine`. It never fails. */
+  /** Queries QEMU for the value of `engine`. It never fails. After ENGINE_MS the query goes on in the background. */
   learnEngine(): Promise<void> {
-    return (this.#learning ??= this.connected()
-      .then(async (qmp) => void (this.#engine = await engineOf(qmp, ENGINE_MS)))
+    const learning = (this.#learning ??= this.connected()
+      .then(async (qmp) => void (this.#engine = await engineOf(qmp)))
       .catch(() => (this.#learning = undefined)))
+    return within("QEMU's version and CPU", ENGINE_MS, () => learning).catch(() => {})
   }
 
   /** Whether QEMU answers within `timeoutMs`. */

@@ -9,7 +9,9 @@ import {
   openHypervisor,
   type QemuHypervisor,
 } from '../../../../node/drivers/qemu/hypervisor.ts'
+import { engineOf } from '../../../../node/drivers/qemu/engine.ts'
 import { probe, whyTooOld } from '../../../../node/drivers/qemu/probe.ts'
+import type { Qmp } from '../../../../node/drivers/qemu/qmp.ts'
 import { type Machine, PROBING } from '../../../../node/drivers/guests.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
@@ -120,4 +122,22 @@ test.serial('layout 3 gives a level with its bits, and does not start without a 
   t.is(await start(hypervisor, folder, { machine: 3, cpuModel: 'x86-64-v2-aes' }), '')
   const { addressBits, features = [] } = hypervisor.engineOf(vm)?.cpu ?? {}
   t.deepEqual([addressBits, features.includes('aes'), features.includes('avx')], [36, true, false])
+})
+
+test.serial("another command overtakes the questions about a guest's CPU", async (t) => {
+  const folder = await folderOf(t)
+  const hypervisor = await open(t, folder, 'tcg')
+  t.is(await start(hypervisor, folder), '')
+  const qmp = (await hypervisor.guestOf(vm))?.process.qmp as Qmp
+  let waiting = 0
+  let mostWaiting = 0
+  const engine = await engineOf({
+    execute(...args) {
+      mostWaiting = Math.max(mostWaiting, ++waiting)
+      return qmp.execute(...args).finally(() => waiting--)
+    },
+  })
+  t.deepEqual(engine.cpu.features, hypervisor.engineOf(vm)?.cpu?.features)
+  t.true(engine.cpu.features.length > 20)
+  t.true(mostWaiting < 7, 'QEMU is sent seven commands at once')
 })
