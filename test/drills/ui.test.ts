@@ -116,15 +116,18 @@ test('it moves live with its console open', async (t) => {
   await ui.press('main', 'Console')
   await ui.inGuest('clear; echo after >/dev/vdb; sync; KEPT=memory; echo set-$KEPT', /set-memory/)
   await ui.press('main', 'Move', 'hill')
-  await ui.shows('main', /The guest pauses for[^]*replica/)
+  await ui.shows('main', /The guest pauses for[^]*mast has the room/)
   await ui.picture('forecast')
-  await ui.press('main', 'Start the move', 'Yes')
+  await ui.press('main', 'Start the move')
   await ui.shows('.job', /Move orders to hill/)
   await ui.picture('moving')
   t.regex(await ui.ended(), /moved orders to hill\/mast[^]*Done/)
   await ui.shows(CONSOLE, /moved here from harbour\/quay/)
   await ui.inGuest('echo kept-$KEPT', /kept-memory/)
   await ui.shows('.viewer .command', /godwit vm console hill\/orders/)
+  // The VM has moved to the site of its replica, so its former site keeps the replica from now on.
+  await ui.press('main', 'Summary')
+  await ui.shows('main', /its site would cost the last \d+ \w+ of writes/)
 })
 
 test('it is restored, although the page is reloaded before the question is answered', async (t) => {
