@@ -10,6 +10,7 @@ import type { JobView, PeerView } from '../../node/rpc/views.ts'
 import { counted, createGuest, importGuest, newest } from '../e2e/guests.ts'
 import { itemOf, must, type Peer, type Ran, until } from '../e2e/support.ts'
 import { fromConda } from '../lab/conda.ts'
+import { watchMerges } from '../lab/merges.ts'
 import { openSites, type Sites } from '../lab/sites.ts'
 import { CERTIFICATE } from '../protocols/web/servers.ts'
 
@@ -174,6 +175,19 @@ test('the packets of a network pass between a shop and the office', async (t) =>
   const ping = `ping -c3 -W2 -s1272 ${await sites.addressOf('db')}`
   await until('an answer', async () => (await sites.inGuest('web', ping, 'quay')).out.includes(' 0% '))
   t.regex((await sites.godwit('quay', 'network tunnels')).out, /tower .*mesh/)
+})
+
+test('a Linux guest that has written past a merge moves live through the proxy, with all its data', async (t) => {
+  const facts = 'cat /proc/sys/kernel/random/boot_id; echo 3 >/proc/sys/vm/drop_caches; md5sum /root/orders'
+  const { id } = itemOf<{ id: string }>(await sites.godwit('quay', 'vm show web -o json'))
+  const unmerged = await watchMerges(id, [quay])
+  must(
+    await sites.inGuest('web', 'dd if=/dev/urandom of=/root/orders bs=1M count=80; sync', 'quay'),
+  )
+  await until('the merge', async () => (await unmerged()).length === 0, 300_000)
+  const before = must(await sites.inGuest('web', facts, 'quay')).out
+  await sites.godwit('quay', 'vm move web --to town --mode live --yes')
+  t.is(must(await sites.inGuest('web', facts, 'tower')).out, before)
 })
 
 test('an idle connection outlasts the default timeout of nginx, and peers return after nginx has restarted', async (t) => {
