@@ -92,6 +92,11 @@ test('a guest that starts without its USB device can still get it after the upgr
   })
 })
 
+test('the old QEMU is not trusted with a live move under TCG, although the installed QEMU would be', async (t) => {
+  await t.throwsAsync(guests.godwit('vm move web --to crane --mode live'), { message: /7\.2/ })
+  t.is(await guests.sh('web', FACTS), facts)
+})
+
 test('a guest keeps its old QEMU through a restart of its peer, and gets new hardware', async (t) => {
   await mesh.end(quay, 'SIGTERM')
   await mesh.up(quay)
@@ -103,11 +108,6 @@ test('a guest keeps its old QEMU through a restart of its peer, and gets new har
   await guests.godwit('vm snapshot create web after --memory')
   t.is(await guests.sh('web', FACTS), facts)
   t.regex(await mapped(), /qemu-system-x86_64 \(deleted\)/)
-})
-
-test('the old QEMU is not trusted with a live move under TCG, although the installed QEMU would be', async (t) => {
-  await t.throwsAsync(guests.godwit('vm move web --to crane --mode live'), { message: /7\.2/ })
-  t.is(await guests.sh('web', FACTS), facts)
 })
 
 test('the new QEMU resumes the memory that the old QEMU has saved', async (t) => {
