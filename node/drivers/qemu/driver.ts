@@ -83,7 +83,7 @@ export async function openQemu(
       guests,
       disks,
       checkStart: withDone(async (spec: VmSpec) =>
-        checkStart(spec, await guests.host.forCheck(), guests.devices),
+        checkStart(spec, await guests.host.forCheck(spec.arch), guests.devices),
       ),
       capture: disks.capture,
       follow: ({ poolOf }) => disks.followPools(poolOf),

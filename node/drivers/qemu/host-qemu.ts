@@ -26,8 +26,8 @@ const PROBE_PAUSE_MS = { min: 5_000, max: 600_000 }
  */
 const STARTS_WAIT_FOR = 3
 /**
- * The time that a starting peer waits for the results of probing KVM and QEMU, so that it does not answer the first
- * move without them.
+ * The time that a peer waits for the results of probing KVM and QEMU, after its own start or an upgrade of QEMU, so that
+ * it does not answer the first move without them.
  */
 const OPENING_MS = 3_000
 /** How soon QEMU is asked again after it has failed to answer. */
@@ -98,10 +98,14 @@ export class HostQemu {
 
   /**
    * Returns the result of the accelerator probe for checking whether a guest could start, or undefined while the first
-   * probe runs. It waits for a new probe only if the last one has failed.
+   * probe runs. It waits for a new probe only if the last one has failed. After an upgrade of QEMU it also waits for
+   * the new `platform`, without which a move to this host would be cold.
    */
-  async forCheck(): Promise<Probed | undefined> {
+  async forCheck(arch: Arch = 'x86-64'): Promise<Probed | undefined> {
     if (this.isAutomatic && this.accelerator === 'none') await this.#probe()
+    const reading = this.#read(arch)
+    if (reading !== undefined && reading.result === undefined)
+      await Promise.race([reading.done, idle(OPENING_MS)])
     return this.#probed
   }
 

@@ -85,8 +85,6 @@ export const DESTINATION_CHECKS = {
     // The host checks the feature level itself. A leader of an older release does not, and could not record what
     // happens to the VM's volumes and devices.
     if (levelOfSpec(spec) >= RUNTIMES) refuseIf(agreement.site.lacks(RUNTIMES))
-    const { transfer } = ports.drivers.namedIn(params)
-    const platform = transfer?.platform(spec.arch)
     // The VM's own QEMU listens on the forwarded ports while it waits for the guest's memory, and that must not count
     // as a conflict.
     const lacks = yield* whyNoStartHere(
@@ -95,6 +93,8 @@ export const DESTINATION_CHECKS = {
       vms.moving.mayHaveMachine(params.vm),
     )
     if (lacks !== undefined) refuse(refusedMove(spec.name, { host: nameOfPeer(context, self), ...lacks }))
+    // The platform is read after the check, which waits for it if QEMU was just upgraded.
+    const platform = ports.drivers.namedIn(params).transfer?.platform(spec.arch)
     return {
       ...(params.engine && { whyCold: whyCold(params.engine, platform, spec.cpuModel) }),
       checks: takesChecks(context, params.vm),

@@ -141,3 +141,12 @@ test.serial("another command overtakes the questions about a guest's CPU", async
   t.true(engine.cpu.features.length > 20)
   t.true(mostWaiting < 7, 'QEMU is sent seven commands at once')
 })
+
+test.serial('the check of a move learns what an upgraded QEMU offers, before it answers', async (t) => {
+  const folder = await folderOf(t)
+  const { host } = await open(t, folder, 'tcg')
+  await host.opened()
+  useStandIn(t, folder, withCpuOptions('-aes'))
+  await host.forCheck()
+  t.false(host.platform()?.cpu.features.includes('aes'))
+})
