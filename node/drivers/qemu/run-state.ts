@@ -9,7 +9,7 @@ import { hasRoomForGuest } from './disks/merging/reserve.ts'
 import type { MachineRecord } from '../common/machine-folder.ts'
 import type { Qmp } from './qmp.ts'
 
-/** The timeout for a status query. If QEMU does not answer in time, the guest keeps its last known state. */
+/** The timeout for polling a guest's state. If QEMU does not answer in time, the guest keeps its last known state. */
 const STATUS_MS = 2_000
 
 export type RunState = Pick<Machine, 'state' | 'paused' | 'arrived'>
@@ -56,7 +56,7 @@ export function stateFrom(status: string, { arrival, paused, isTakenBack }: Reco
 /** Queries a guest's run state. Returns undefined if QEMU does not answer. */
 export async function runStateOf(qmp: Qmp, record: () => Recorded): Promise<RunState | undefined> {
   try {
-    const state = stateFrom(await statusOf(qmp), record())
+    const state = stateFrom(await statusOf(qmp, STATUS_MS), record())
     const isFull = state.paused === 'disk-error' && (await fullDisks(qmp)).length > 0
     return isFull ? { state: 'paused', paused: 'disk-full' } : state
   } catch {
@@ -64,7 +64,8 @@ export async function runStateOf(qmp: Qmp, record: () => Recorded): Promise<RunS
   }
 }
 
-export const statusOf = async (qmp: Qmp, timeoutMs = STATUS_MS): Promise<string> =>
+/** Returns QEMU's name of the run state. By default it waits as long as for any command, since slow storage delays QEMU. */
+export const statusOf = async (qmp: Qmp, timeoutMs?: number): Promise<string> =>
   statusSchema.parse(await qmp.execute('query-status', {}, timeoutMs)).status
 
 /** Whether the file systems of the guest's full disks have room again. */

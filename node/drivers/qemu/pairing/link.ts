@@ -168,7 +168,7 @@ export class GuestLink {
    */
   async isWaiting(): Promise<boolean> {
     if (this.#hasStopped) return true
-    return this.isUnsteady && (await statusOf(await this.#guest.connected())) === 'io-error'
+    return this.isUnsteady && (await statusOf(await this.#guest.connected(), FIND_MS)) === 'io-error'
   }
 
   /**

@@ -14,11 +14,6 @@ import { waitFor } from '../../common/waits.ts'
 
 /** The timeout for cancelling a migration. QEMU first finishes a write to its socket, then reactivates the disks. */
 const CANCEL_MS = 30_000
-/**
- * The timeout for a status query during a cancellation. QEMU cancels under its global lock, and answers nothing
- * meanwhile.
- */
-const STATUS_MS = 10_000
 
 const RUNNING = new Set(['setup', 'active', 'pre-switchover', 'device', 'cancelling'])
 
@@ -48,7 +43,7 @@ export async function cancelMigration(qmp: Qmp): Promise<void> {
   await waitFor(
     'the end of a migration',
     CANCEL_MS,
-    async () => !(await isRunning()) && (await statusOf(qmp, STATUS_MS)) !== 'finish-migrate',
+    async () => !(await isRunning()) && (await statusOf(qmp)) !== 'finish-migrate',
   )
 }
 
