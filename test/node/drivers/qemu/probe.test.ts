@@ -15,6 +15,7 @@ import type { Qmp } from '../../../../node/drivers/qemu/qmp.ts'
 import { type Machine, PROBING } from '../../../../node/drivers/guests.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
+import { toPromise } from '../../../../storage/images/answer-promise.ts'
 import { folderOf } from '../../../storage/folder.ts'
 import { freshVms, machineConfig } from './machines.ts'
 import { useStandIn, withCpuOptions, writeStandIn } from './stand-in.ts'
@@ -149,4 +150,17 @@ test.serial('the check of a move learns what an upgraded QEMU offers, before it 
   useStandIn(t, folder, withCpuOptions('-aes'))
   await host.forCheck()
   t.false(host.platform()?.cpu.features.includes('aes'))
+})
+
+test.serial('a command waits for a QEMU that slow storage blocks for some seconds', async (t) => {
+  const folder = await folderOf(t)
+  const hypervisor = await open(t, folder, 'tcg')
+  t.is(await start(hypervisor, folder), '')
+  await toPromise((done) => hypervisor.pause(vm, done))
+  const guest = await hypervisor.guestOf(vm)
+  const pid = guest?.processes.guest.pid ?? Number.NaN
+  process.kill(pid, 'SIGSTOP')
+  setTimeout(() => process.kill(pid, 'SIGCONT'), 3_000)
+  await toPromise((done) => hypervisor.resume(vm, done))
+  t.like(await guest?.describe(), { state: 'running' })
 })
