@@ -489,10 +489,11 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   DISK_FULL: {
     retry: true,
     exit: 1,
-    say: (f) =>
-      f.vm === undefined
-        ? `the disk of ${f.path} is full${later(f.pending)}`
-        : `${f.vm} cannot leave ${f.host}: a move first stores what its guest has written, and the disk of ${f.path} is full`,
+    say(f) {
+      if (f.vm === undefined) return `the disk of ${f.path} is full${later(f.pending)}`
+      if (f.isAtDestination === true) return `${f.vm} cannot move to ${f.host}, whose disk is full`
+      return `${f.vm} cannot leave ${f.host}: a move first stores what its guest has written, and the disk of ${f.path} is full`
+    },
     next(f) {
       if (f.isUserFile === true) return 'free space on that disk, or name a file on another disk'
       return f.vm === undefined

@@ -87,7 +87,17 @@ export type Failure =
    * VM that cannot leave `host` because the disk is full. `isUserFile` means that the user has chosen `path`, so that it
    * need not be on a disk with images.
    */
-  | { code: 'DISK_FULL'; path: string; pending?: boolean; vm?: string; host?: string; isUserFile?: boolean }
+  | {
+      code: 'DISK_FULL'
+      path: string
+      pending?: boolean
+      /** The VM whose move has failed. `host` is then the host with the full disk. */
+      vm?: string
+      host?: string
+      /** Whether the full disk is that of a move's destination. */
+      isAtDestination?: boolean
+      isUserFile?: boolean
+    }
   | { code: 'IO'; path: string; why: string; pending?: boolean }
   /**
    * `isNew` means that there is no data folder yet. `meanwhile` says what work continues without the CLI, and `check`

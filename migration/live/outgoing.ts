@@ -103,7 +103,9 @@ export class Outgoing implements OutgoingStream {
     this.#sender = new StreamSender({ transport, clock }, order, {
       met: this.#met.resolve,
       used: () => this.#changed(),
-      failed: (failure) => this.#end(failure),
+      // The sender writes no file, so a full disk that it reports is the destination's.
+      failed: (failure) =>
+        this.#end(failure.code === 'DISK_FULL' ? { ...failure, isAtDestination: true } : failure),
     })
   }
 

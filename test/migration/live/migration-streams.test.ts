@@ -175,6 +175,17 @@ test('the source learns why the destination has closed a migration stream', asyn
   })
 })
 
+test("a full disk at the destination is not taken for the source's", async (t) => {
+  const stage = new Stage(1)
+  const a = stage.start('a')
+  const b = stage.start('b')
+  const { incoming } = receiver(disk, async () => expected.close({ code: 'DISK_FULL', path: 'a file' }))
+  const expected = b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
+  t.like(await stage.settle(send(a.migrationStreams.open({ ...order, peer: 'b' }), stream, changed)), {
+    failure: { code: 'DISK_FULL', isAtDestination: true },
+  })
+})
+
 test('pages weigh what is neither zeros nor a block of the image', async (t) => {
   const stage = new Stage(1)
   const { migrationStreams } = stage.start('a')

@@ -194,6 +194,8 @@ export class MoveJob {
     if (failure?.code === 'MOVE_REFUSED' && mayRepeat === true)
       return { ...failure, next: `godwit vm move ${failure.vm} --to ${host}` }
     const cancelled = failure ?? { code: 'MOVE_CANCELLED', vm, why: heard(why) }
+    if (cancelled.code === 'DISK_FULL' && cancelled.isAtDestination === true)
+      return { ...cancelled, vm, host }
     return atSource(cancelled, vm, nameOf(this.#deps, this.#deps.self))
   }
 

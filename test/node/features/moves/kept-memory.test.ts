@@ -1,5 +1,6 @@
 /** What a guest has in its memory, and has written last, is kept through faults around the take. A move that has lost it says so. */
 import test from 'ava'
+import { type Done, failed } from '../../../../protocols/outcome.ts'
 import { Mesh } from '../../mesh.ts'
 
 const bootsOf = (mesh: Mesh, id: string, sinceMs: number): string[] =>
@@ -117,4 +118,20 @@ test('a destination that has missed the cancel of a move does not take a later m
   network.heal()
   mesh.until('its machine is gone', () => stateOn(mesh, 'aa-2', id) === undefined, 60_000)
   t.deepEqual(mesh.whereRuns(id), ['bb-1'])
+})
+
+test('a destination whose disk fills up during the copy is named, and the guest runs on', (t) => {
+  const mesh = new Mesh()
+  const id = mesh.running('web', 'aa-1')
+  const full = failed({ code: 'DISK_FULL', path: 'a file', isAtDestination: true })
+  Object.assign(mesh.context('aa-1').ports.drivers.of(id).transfer ?? {}, {
+    send(...terms: unknown[]) {
+      mesh.world.after(1, () => (terms.at(-1) as Done<never>)(full))
+      return { cancel() {} }
+    },
+  })
+  const job = begin(mesh, 'aa-1', 'bb-1')
+  mesh.until('it has failed', () => mesh.job('aa-1', job)?.code === 'DISK_FULL', 120_000)
+  t.regex(mesh.job('aa-1', job)?.error ?? '', /^web cannot move to (bb\/)?bb-1, whose disk is full/)
+  t.deepEqual(mesh.whereRuns(id), ['aa-1'])
 })
