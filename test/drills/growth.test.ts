@@ -28,7 +28,7 @@ test.serial('CPUs and memory grow; the CPUs outlast a live move, and both outlas
   await until('the guest to find them', async () => (await facts()) === grown)
   await t.throwsAsync(typed('vm set web --memory 640MiB --now'), { message: /cannot be taken out/ })
   // Under KVM such a guest does move live (test/kvm/hosts.test.ts).
-  await t.throwsAsync(typed('vm move web --to tower --mode live'), { message: /memory that was added/ })
+  await t.throwsAsync(typed('vm move web --to tower --mode live'), { message: /has got more memory/ })
   t.is(await facts(), grown)
   await typed('vm snapshot create web noon --memory')
   await typed('vm snapshot restore web noon --yes')

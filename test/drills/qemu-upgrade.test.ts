@@ -121,7 +121,7 @@ test('the new QEMU resumes the memory that the old QEMU has saved', async (t) =>
 
 test('the resumed guest moves live, unless it has hot-plugged memory, on which the emulator would abort', async (t) => {
   await t.throwsAsync(guests.godwit('vm move web --to crane --mode live'), {
-    message: /memory that was added/,
+    message: /has got more memory/,
   })
   t.is(await guests.sh('web', FACTS), facts)
   await guests.godwit('vm snapshot restore web before --yes')

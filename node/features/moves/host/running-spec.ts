@@ -53,7 +53,7 @@ export function whyNeverLive(
  */
 const whyNotEmulated = ({ pluggedMiB }: VmSpec, engine: Engine | undefined): string | undefined =>
   pluggedMiB !== undefined && engine?.driver === 'tcg'
-    ? 'without KVM, QEMU loses writes to memory that was added to the running guest; after a restart it moves live'
+    ? 'without KVM, a guest that has got more memory while it ran must be restarted before it can move live'
     : undefined
 
 /**
