@@ -17,6 +17,7 @@ import { DIAL_MS_MAX } from '../limits.ts'
 import { failed, ok, type Outcome } from '../outcome.ts'
 import { SMALL_PACKETS_ADVICE } from '../small-packets-advice.ts'
 import { isWebAddress, originOf, WEB_PATHS } from '../web-addresses.ts'
+import { SILENT } from '../web/web-socket.ts'
 import { NEXT_MS } from './address-race.ts'
 import { type Dialler, dialler } from './dialler.ts'
 import { packFrame } from './frames.ts'
@@ -70,12 +71,13 @@ export async function requestJoin({
   } catch (error) {
     const failure = failureOf(error)
     if (failure.code !== 'INTERNAL' && failure.code !== 'IO') return failed(failure)
+    const next = smallPackets.suspects(token.issuer) ? STALLED : adviceOnProxy(token, error)
     return failed({
       code: 'PEER_UNREACHABLE',
       peer: token.issuer,
       afterMs: Math.round(performance.now() - startedMs),
       ...(!isConnected && { tried: token.addresses.map((address) => describeDial(address, error)) }),
-      ...(!isConnected && smallPackets.suspects(token.issuer) && { next: STALLED }),
+      ...(!isConnected && next !== undefined && { next }),
     })
   } finally {
     await libp2p.stop()
@@ -102,23 +104,37 @@ type DialError = {
   readonly hostname?: string
   /** The URL of a WebSocket that could not be opened, without its path. */
   readonly origin?: string
+  readonly isOfProxy?: boolean
   readonly message?: string
+}
+
+const errorsIn = (error: unknown): readonly DialError[] =>
+  error instanceof AggregateError ? error.errors : [error as DialError]
+
+/** Returns the advice for a failed join if the cause may be this host's proxy, or the lack of one. */
+function adviceOnProxy({ addresses }: Token, error: unknown): string | undefined {
+  const faults = errorsIn(error).filter(({ origin }) => origin !== undefined)
+  if (faults.some(({ isOfProxy }) => isOfProxy))
+    return "check this host's proxy: https_proxy in /etc/environment has the form http://USER:PASSWORD@HOST:PORT"
+  if (addresses.some(isWebAddress) && faults.every(({ message }) => message === SILENT))
+    return 'if this site must use a proxy, set https_proxy on this host; otherwise run godwit doctor on that peer'
+  return undefined
 }
 
 /** Describes why one address of a join listener failed, such as `192.0.2.7 port 4711 did not answer`. */
 function describeDial(address: string, error: unknown): string {
   const [, kind = '', host = '', , port = ''] = address.split('/')
-  const errors = (error instanceof AggregateError ? error.errors : [error]) as readonly DialError[]
+  const errors = errorsIn(error)
   if (isWebAddress(address)) {
     const origin = originOf(address)
-    return `${origin}: ${errors.find((each) => each.origin === origin)?.message ?? 'did not answer'}`
+    return `${origin}: ${errors.find((each) => each.origin === origin)?.message ?? SILENT}`
   }
   const own = errors.find(
     (each) =>
       each.hostname === host ||
       (each.port === Number(port) && (each.address === host || kind.startsWith('dns'))),
   )
-  return `${host} port ${port} ${DIAL_ERRORS[own?.code ?? ''] ?? 'did not answer'}`
+  return `${host} port ${port} ${DIAL_ERRORS[own?.code ?? ''] ?? SILENT}`
 }
 
 function dialJoinListener(dialler: Dialler, token: Token, signal: AbortSignal): Promise<Connection> {

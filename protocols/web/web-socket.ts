@@ -12,6 +12,8 @@ import { webSettings } from './host-settings.ts'
 import { bareHost, proxyFor } from './proxies.ts'
 import { describeError, throughProxy } from './request.ts'
 
+/** The message for a server that has not answered in time. */
+export const SILENT = 'did not answer'
 export const MESSAGE_BYTES_MAX = 64 * 1024
 /** Compression is off, because the messages are ciphertext. */
 export const WEB_SOCKET_OPTIONS = { maxPayload: MESSAGE_BYTES_MAX, perMessageDeflate: false }
@@ -30,10 +32,13 @@ export type WebSocketTerms = {
 /** A WebSocket could not be opened. The message is for the operator. */
 class WebSocketError extends Error {
   readonly origin: string
+  /** Whether the attempt has failed at this host's proxy or its setting, before the server has answered. */
+  readonly isOfProxy: boolean
 
-  constructor(url: URL, cause: unknown) {
+  constructor(url: URL, cause: unknown, isOfProxy: boolean) {
     super(describeError(cause), { cause })
     this.origin = url.origin
+    this.isOfProxy = isOfProxy
   }
 }
 
@@ -49,15 +54,19 @@ const CAUSES: Readonly<Record<number, string>> = {
 export async function openWebSocket(url: URL, terms: WebSocketTerms): Promise<Opened> {
   const { signal } = terms
   const settings = webSettings()
+  // This begins as true, because an invalid setting makes `proxyFor` throw.
+  let isOfProxy = true
   try {
     const isDirect = proxyFor(url, settings) === undefined
+    isOfProxy = !isDirect
     const answer = await throughProxy(url, { settings, signal, trustsAnyone: true }, async (options) =>
       upgrade(url, { ...options, ...(isDirect && { socket: await directSocket(url, terms) }) }, signal),
     )
     if (typeof answer !== 'number') return answer
+    isOfProxy = false
     throw new Error(`answers with HTTP status ${answer}: ${CAUSES[answer] ?? CAUSES[404]}`)
   } catch (error) {
-    throw new WebSocketError(url, signal.aborted ? new Error('did not answer') : error)
+    throw new WebSocketError(url, signal.aborted ? new Error(SILENT) : error, isOfProxy)
   }
 }
 

@@ -100,10 +100,10 @@ test('join and doctor name what is missing, and both shops join once it is there
   t.regex((await joins(mast)).err, /port \d+ did not answer; https:\/\/office.example.test: .*ECONNREFUSED/)
   t.regex((await sites.mesh.godwit(tower, ['doctor'])).out, /https +warning .*address of this peer/)
   await startNginx()
-  t.regex((await joins(quay)).err, /https:\/\/office.example.test: did not answer/)
+  t.regex((await joins(quay)).err, /https:\/\/office.example.test: did not answer\n.*set https_proxy/)
   t.regex(
     (await joins(withProxy(quay, PROXY))).err,
-    /the proxy 192.168.2.11:3128 \(https_proxy\) refuses the login/,
+    /the proxy 192.168.2.11:3128 \(https_proxy\) refuses the login\n.*check this host's proxy/,
   )
   Object.assign(quay, withProxy(quay, PROXY.replace('%40', '%2D')))
   for (const shop of [quay, mast]) {
@@ -181,9 +181,7 @@ test('a Linux guest that has written past a merge moves live through the proxy, 
   const facts = 'cat /proc/sys/kernel/random/boot_id; echo 3 >/proc/sys/vm/drop_caches; md5sum /root/orders'
   const { id } = itemOf<{ id: string }>(await sites.godwit('quay', 'vm show web -o json'))
   const unmerged = await watchMerges(id, [quay])
-  must(
-    await sites.inGuest('web', 'dd if=/dev/urandom of=/root/orders bs=1M count=80; sync', 'quay'),
-  )
+  must(await sites.inGuest('web', 'dd if=/dev/urandom of=/root/orders bs=1M count=80; sync', 'quay'))
   await until('the merge', async () => (await unmerged()).length === 0, 300_000)
   const before = must(await sites.inGuest('web', facts, 'quay')).out
   await sites.godwit('quay', 'vm move web --to town --mode live --yes')

@@ -224,8 +224,10 @@ export const PEER_ADDRESS: Command = {
       dryRun: session.has('dryRun'),
     }
     const answered = await session.ask('peer.address', params)
-    const { address, answers, peer } = answered.value
+    const { address, answers, peer, wasConnected } = answered.value
     if (answers === 'nobody') throw new GodwitError({ code: 'ADDRESS_SILENT', peer, address })
+    if (wasConnected === true)
+      session.warn([`${peer} is connected already, so this address is stored for later, but was not tested`])
     await session.show('peer-address', answered)
     return 0
   },

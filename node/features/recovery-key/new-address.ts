@@ -26,7 +26,7 @@ export const NEW_ADDRESS = {
       multiaddrOf(typed, portIn(knownPeers.addressesOf(peer.id))) ??
       refuse({
         code: 'USAGE',
-        why: `${typed} is not an address, such as 192.0.2.7 or office.example.com:4710`,
+        why: `${typed} is not an address, such as 192.0.2.7, office.example.com:4710 or https://office.example.com`,
       })
     const result = { peer: fullNameOf(peer), address }
     if (dryRun) return { ...result, answers: 'unknown' }
@@ -35,9 +35,11 @@ export const NEW_ADDRESS = {
 
     const untilMs = ports.clock.nowMs() + ANSWER_MS
     const isConnected = (): boolean => ports.transport.path(peer.id) === 'direct'
+    const wasConnected = isConnected()
     do {
       yield* attempt(ask(context, peer.id, 'host.abilities', {}, { timeoutMs: ANSWER_MS }))
-      if (yield* poll(1_000, isConnected)) return { ...result, answers: 'peer' }
+      if (yield* poll(1_000, isConnected))
+        return { ...result, answers: 'peer', ...(wasConnected && { wasConnected }) }
       const called = yield* attempt(callSuccessor(context, [address]))
       if (called.ok && called.value !== undefined) {
         yield* dialSuccessor(context)

@@ -33,6 +33,10 @@ export const RECOVERY_KEY = {
       answers: z
         .enum(['peer', 'successor', 'nobody', 'unknown'])
         .describe('who answers now; a successor holds the recovery key, and a dry run does not ask'),
+      wasConnected: z
+        .boolean()
+        .optional()
+        .describe('the peer was connected before, so the address was not tested'),
     }),
     kind: 'peer-address',
     changes: true,
