@@ -63,6 +63,8 @@ export class Clones {
   readonly #known = new Map<PeerId, Known>()
   readonly #cloned: Map<PeerId, Cloned>
   readonly #refusedMs = new Map<PeerId, number>()
+  /** The peers that have refused this peer as a clone, with the time of their last refusal. */
+  readonly #refusers = new Map<PeerId, number>()
   readonly #save: (all: Cloned[]) => void
 
   /** `save` is called whenever the proved clones change, so that a restart of this peer does not let a clone in. */
@@ -105,6 +107,10 @@ export class Clones {
   /** Accepts a newcomer after `ask`, because the current start has not answered. */
   restarted(newcomer: Newcomer, nowMs: number): void {
     const before = this.#known.get(newcomer.peer)?.current
+    // A start that does not descend from the kept machine is the operator's choice (`peer replace`), which may be the
+    // former clone. If a clone is left, its next attempt is reported again.
+    const kept = this.#cloned.get(newcomer.peer)?.kept
+    if (kept !== undefined && !newcomer.starts.includes(kept.start)) this.#refusedMs.delete(newcomer.peer)
     this.#known.set(newcomer.peer, { current: machineOf(newcomer), sinceMs: nowMs, before })
   }
 
@@ -123,6 +129,17 @@ export class Clones {
         kept: (this.#known.get(peer)?.current ?? kept).address,
         refused: refused.map(({ address }) => address),
       }))
+  }
+
+  /** Records whether another peer has refused this peer's latest connection, because it knows another such machine. */
+  heard(peer: PeerId, isRefused: boolean, nowMs: number): void {
+    if (isRefused) this.#refusers.set(peer, nowMs)
+    else this.#refusers.delete(peer)
+  }
+
+  /** Returns the peers that have lately refused this peer as a clone. */
+  refusers(nowMs: number): PeerId[] {
+    return [...this.#refusers].flatMap(([peer, atMs]) => (nowMs - atMs < REPORTED_MS ? peer : []))
   }
 
   /** Records a refusal. `replaced` is an earlier start of the same clone, which the record no longer needs. */

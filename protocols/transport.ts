@@ -98,6 +98,8 @@ export type Transport = {
   dropsLargePackets?(peer: PeerId): boolean
   /** Returns the peers of which a second machine is being refused. A transport that cannot tell omits this method. */
   clones?(): Clone[]
+  /** Returns the peers that refuse this peer, because they knew another machine with its identity first. */
+  refusers?(): PeerId[]
   /** The addresses under which others may reach this peer, as multiaddrs with its peer id. */
   addresses(): string[]
   /**

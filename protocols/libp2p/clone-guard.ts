@@ -1,4 +1,6 @@
 /** Applies the verdicts of protocols/clones.ts at the end of each TLS handshake, before any protocol runs. */
+import type { Duplex } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Connection, MessageStream, MultiaddrConnection, PeerId } from '@libp2p/interface'
 import { PING_PROTOCOL } from '@libp2p/ping'
 import type { Clones, Newcomer } from '../clones.ts'
@@ -10,10 +12,16 @@ import { isRelayed } from './relay.ts'
  * this long. If a slow original is taken for ended, it gets its place back with its next connection.
  */
 const ANSWER_MS = 2_000
+/** The only data that a refused clone gets. No muxer's frame begins like it. */
+const REFUSAL = Buffer.from('another machine has this identity')
+/** The time that a clone gets to read the refusal, which is lost if the connection is reset first. */
+const READ_MS = 500
 
 export type Handshake = {
   readonly peer: PeerId
   readonly connection: MessageStream
+  /** The encrypted stream on `connection`, from which nothing has been read yet. */
+  readonly socket: Duplex
   /** The starts in the other end's certificate. Older releases show none, nor does a call to a successor. */
   readonly starts: readonly string[]
   readonly begunMs: number
@@ -47,10 +55,25 @@ export class CloneGuard {
       connectionsTo(handshake.peer).filter((each) => known !== undefined && this.#startBelow(each) === known)
     let verdict = this.#clones.judge(newcomer, performance.now())
     if (verdict === 'ask') verdict = this.#decide(newcomer, known, await anyAnswers(ofKnown()))
-    if (verdict === 'refuse') throw new Error('another machine has the same identity')
+    if (verdict === 'refuse') {
+      handshake.socket.write(REFUSAL)
+      await sleep(READ_MS)
+      throw new Error('another machine has the same identity')
+    }
     if (verdict === 'retry') throw new Error('the peer has connected from another process meanwhile')
     if (known !== start) for (const each of ofKnown()) each.abort(new Error('the peer has started again'))
     this.#startOf.set(connection, start)
+  }
+
+  /**
+   * Notes whether the other end refuses this peer as a clone. Call it in the turn in which the socket gets its reader,
+   * because listening makes the data flow.
+   */
+  watch(peer: PeerId, socket: Duplex): void {
+    if (!this.#gate.admits(peer.toString())) return
+    socket.once('data', (first: Buffer) =>
+      this.#clones.heard(peer.toString(), REFUSAL.equals(first), performance.now()),
+    )
   }
 
   #decide(

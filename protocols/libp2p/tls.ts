@@ -61,11 +61,12 @@ export const tls =
       const remotePeer = await proven(socket, expected, signal)
       if (guard !== undefined) {
         const starts = startsIn(socket.getPeerCertificate()?.subject?.OU)
-        await guard.admit({ peer: remotePeer, connection, starts, begunMs }, (peer) =>
+        await guard.admit({ peer: remotePeer, connection, socket, starts, begunMs }, (peer) =>
           components.connectionManager.getConnections(peer),
         )
         signal?.throwIfAborted()
         if (socket.destroyed) throw new Error('the connection ended in the TLS handshake')
+        guard.watch(remotePeer, socket)
       }
       const streamMuxer = muxers.get(socket.alpnProtocol || NO_MUXER)
       return { remotePeer, streamMuxer, connection: toMessageStream(connection, socket) }

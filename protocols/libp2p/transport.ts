@@ -319,6 +319,10 @@ export class Libp2pTransport implements Transport {
     return this.#options.clones.active(performance.now())
   }
 
+  refusers(): PeerId[] {
+    return this.#options.clones.refusers(performance.now())
+  }
+
   bulkBytes(peer: PeerId): Bulk {
     const { sentBytes, readBytes } = this.#shaper.flow(peer)
     return { sentBytes, receivedBytes: readBytes }

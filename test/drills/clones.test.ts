@@ -69,6 +69,10 @@ test('the office keeps the box that it knew first, through restarts of all three
   t.log(out)
   t.regex(out, /Two machines act as harbour\/quay[^]*machine\s+at\s+11.0.0.22[^]*clone\s+at\s+11.0.0.3\b/)
   t.false(await changesMesh(twin))
+  const told = (await mesh.godwit(twin, ['status'])).out
+  t.log(told)
+  t.regex(told, /This machine is refused as a clone of quay/)
+  t.notRegex(told, /godwit (site|raft) recover/)
   t.true(await changesMesh(box))
   t.regex(must(await mesh.godwit(tower, ['events'])).out, /two machines act as quay/)
 
@@ -88,4 +92,5 @@ test('the office keeps the box that it knew first, through restarts of all three
   must(await mesh.godwit(twin, ['raft', 'recover', '--group', 'site/harbour', '--yes']))
   await mesh.open(twin)
   await until('the clone to be accepted', () => changesMesh(twin))
+  t.is(await reported(), undefined)
 })

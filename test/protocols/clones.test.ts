@@ -32,6 +32,14 @@ class Observer {
   }
 }
 
+test('a clone that the operator has chosen is no longer reported', (t) => {
+  const observer = new Observer()
+  observer.meets('b a', 'first')
+  t.is(observer.meets('c a', 'second', ['b']), 'refuse')
+  t.is(observer.meets('fresh', 'second'), 'accept')
+  t.deepEqual(observer.clones.active(observer.nowMs), [])
+})
+
 test('the machine that was known first is kept, also after both and the observer have restarted', (t) => {
   const observer = new Observer()
   t.is(observer.meets('b a', 'first'), 'accept')

@@ -52,6 +52,7 @@ export function blamingTransport(
     hostOf: (peer) => transport.hostOf?.(peer),
     dropsLargePackets: (peer) => transport.dropsLargePackets?.(peer) ?? false,
     clones: () => transport.clones?.() ?? [],
+    refusers: () => transport.refusers?.() ?? [],
     addresses: () => transport.addresses(),
     blame: (peer, why) => transport.blame(peer, why),
     serve(protocol, service) {

@@ -61,6 +61,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   lostVolumes: findLostVolumes(context),
   signers: showSigners(context),
   clones: context.ports.transport.clones?.(),
+  refusers: context.ports.transport.refusers?.(),
   hasUnpublishedSigners: context.border.isClosed && context.agreement.mesh.lacks(FLEETS) !== undefined,
   ...knownAdvice(context),
   witness: context.agreement.site.state.witness,

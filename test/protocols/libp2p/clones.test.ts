@@ -37,7 +37,7 @@ async function openOffice(t: ExecutionContext) {
   }
 }
 
-test('a clone delivers nothing, and the first machine keeps its connection', async (t) => {
+test('a clone delivers nothing and is told why, and the first machine keeps its connection', async (t) => {
   const office = await openOffice(t)
   const box = await office.start('b', 'a')
   t.true(await office.says(box, 'first'))
@@ -50,6 +50,8 @@ test('a clone delivers nothing, and the first machine keeps its connection', asy
   t.true(await office.says(box, 'second'))
   t.deepEqual(office.heard, ['first', 'second'])
   t.false(wasCut)
+  await realUntil(() => clone.transport.refusers?.().length === 1, 10_000)
+  t.deepEqual(box.transport.refusers?.(), [])
 })
 
 test('a restart is no clone, nor is a release that shows no starts', async (t) => {

@@ -18,6 +18,16 @@ export const PEER_ROWS = {
     next: () => ['systemctl', 'stop', 'godwit'],
     does: () => 'stop it; after that it can join again with a new token',
   }),
+  'refused-clone': row<PeerName>({
+    level: 'act',
+    of: ({ peers, refusers = [] }) => peers.filter(({ id }) => refusers.includes(id)),
+    title: (_, { status }) => `This machine is refused as a clone of ${status.peer}`,
+    text: (hosts) =>
+      `Another machine with the same identity was known first at ${placesOf(hosts)}, and may run the same VMs. The other sites only seem lost, so do not recover them.`,
+    on: thisPeer,
+    next: () => ['systemctl', 'poweroff'],
+    does: () => 'switch this machine off; to use it as a host, install it anew and join with a token',
+  }),
   'cloned-peer': row<PeerName & { readonly clone: Clone }>({
     level: 'act',
     isApart: true,

@@ -72,13 +72,21 @@ export function problemsOf(known: Known): ProblemView[] {
     }
   })
   return found
-    .filter((problem) => !isRefused(problem, known))
+    .filter((problem) => !followsFromExclusion(problem, known))
     .toSorted((a, b) => Number(a.level === 'watch') - Number(b.level === 'watch'))
 }
 
-/** A removed peer refuses `vm start`, so a VM that does not run there follows from the removal. */
-const isRefused = ({ next }: ProblemView, { status }: Known): boolean =>
-  status.removed !== '' && next[1] === 'vm' && next[2] === 'start'
+/**
+ * Whether a problem only follows from this peer's exclusion, and its advice would mislead. A removed peer refuses
+ * `vm start`. To a refused clone all other sites look lost.
+ */
+function followsFromExclusion(
+  { next: [, noun, verb] }: ProblemView,
+  { refusers = [], status }: Known,
+): boolean {
+  if (status.removed !== '' && noun === 'vm' && verb === 'start') return true
+  return refusers.length > 0 && verb === 'recover'
+}
 
 function groupsOf({ isApart, of }: Row<unknown>, known: Known): Cases<unknown>[] {
   const cases = of(known)

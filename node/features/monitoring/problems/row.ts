@@ -62,6 +62,8 @@ export type Known = {
   readonly unrecoverable?: ReadonlySet<string>
   readonly signers?: readonly SignerView[]
   readonly clones?: readonly Clone[] | undefined
+  /** The ids of the peers that refuse this peer as a clone. */
+  readonly refusers?: readonly string[] | undefined
   /**
    * Whether this host has signers configured that it cannot publish in the mesh's log, because a peer runs an older
    * release.

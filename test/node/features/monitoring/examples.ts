@@ -71,6 +71,15 @@ function lostDisk(): Known {
 /** By the kind of the problem. */
 export const EXAMPLES: Readonly<Record<string, Known>> = {
   'removed-peer': status({ removed: 'this peer was removed from the mesh by crane' }),
+  'refused-clone': known(
+    {},
+    {
+      refusers: known()
+        .peers.filter(({ self }) => !self)
+        .slice(0, 1)
+        .map(({ id }) => id),
+    },
+  ),
   'cloned-peer': known(
     {},
     {
