@@ -24,6 +24,8 @@ let sites: Sites
 let tower: Peer
 let quay: Peer
 let mast: Peer
+/** The id of the Linux guest at the shop behind the proxy. */
+let web: string
 
 const test = (title: string, run: (t: ExecutionContext) => Promise<void>): void =>
   ava.serial(title, (t) => (t.timeout(LIMIT_MS), run(t)))
@@ -171,7 +173,7 @@ test('a guest moves from the office to a shop, and on to the other shop', async 
 test('the packets of a network pass between a shop and the office', async (t) => {
   await sites.godwit('tower', 'network create shop --subnet 10.77.0.0/16')
   await sites.createGuest('tower', 'db', '--nic shop --host tower')
-  await sites.createGuest('quay', 'web', '--nic shop --host quay')
+  web = await sites.createGuest('quay', 'web', '--nic shop --host quay')
   const ping = `ping -c3 -W2 -s1272 ${await sites.addressOf('db')}`
   await until('an answer', async () => (await sites.inGuest('web', ping, 'quay')).out.includes(' 0% '))
   t.regex((await sites.godwit('quay', 'network tunnels')).out, /tower .*mesh/)
@@ -179,8 +181,7 @@ test('the packets of a network pass between a shop and the office', async (t) =>
 
 test('a Linux guest that has written past a merge moves live through the proxy, with all its data', async (t) => {
   const facts = 'cat /proc/sys/kernel/random/boot_id; echo 3 >/proc/sys/vm/drop_caches; md5sum /root/orders'
-  const { id } = itemOf<{ id: string }>(await sites.godwit('quay', 'vm show web -o json'))
-  const unmerged = await watchMerges(id, [quay])
+  const unmerged = await watchMerges(web, [quay])
   must(await sites.inGuest('web', 'dd if=/dev/urandom of=/root/orders bs=1M count=80; sync', 'quay'))
   await until('the merge', async () => (await unmerged()).length === 0, 300_000)
   const before = must(await sites.inGuest('web', facts, 'quay')).out
