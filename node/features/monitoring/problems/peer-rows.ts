@@ -23,10 +23,9 @@ export const PEER_ROWS = {
     of: ({ peers, refusers = [] }) => peers.filter(({ id }) => refusers.includes(id)),
     title: (_, { status }) => `This machine is refused as a clone of ${status.peer}`,
     text: (hosts) =>
-      `Another machine with the same identity was known first at ${placesOf(hosts)}, and may run the same VMs. The other sites only seem lost, so do not recover them.`,
-    on: thisPeer,
+      `Another machine with the same identity was known first at ${placesOf(hosts)}, and may run the same VMs. To use this machine as a host, install it anew and join with a token.`,
     next: () => ['systemctl', 'poweroff'],
-    does: () => 'switch this machine off; to use it as a host, install it anew and join with a token',
+    does: () => 'switch this machine off',
   }),
   'cloned-peer': row<PeerName & { readonly clone: Clone }>({
     level: 'act',

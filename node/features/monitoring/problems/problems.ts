@@ -77,15 +77,13 @@ export function problemsOf(known: Known): ProblemView[] {
 }
 
 /**
- * Whether a problem only follows from this peer's exclusion, and its advice would mislead. A removed peer refuses
- * `vm start`. To a refused clone all other sites look lost.
+ * Whether a problem only follows from this peer's exclusion, so that its advice would mislead. A removed peer refuses
+ * `vm start`. To a clone that reaches no other peer, the whole mesh looks lost.
  */
-function followsFromExclusion(
-  { next: [, noun, verb] }: ProblemView,
-  { refusers = [], status }: Known,
-): boolean {
-  if (status.removed !== '' && noun === 'vm' && verb === 'start') return true
-  return refusers.length > 0 && verb === 'recover'
+function followsFromExclusion({ kind, next }: ProblemView, { peers, refusers = [], status }: Known): boolean {
+  const isShutOut = refusers.length > 0 && peers.every(({ self, state }) => self || state !== 'alive')
+  if (isShutOut) return kind !== 'refused-clone'
+  return status.removed !== '' && next[1] === 'vm' && next[2] === 'start'
 }
 
 function groupsOf({ isApart, of }: Row<unknown>, known: Known): Cases<unknown>[] {
