@@ -8,9 +8,11 @@ import {
   whyCold,
   whyColdAtOlder,
 } from '../../../../node/features/moves/host/live-checks.ts'
+import { whyNeverLive } from '../../../../node/features/moves/host/running-spec.ts'
 import { withReachableBits } from '../../../../node/drivers/qemu/engine.ts'
 import { CPU_LEVELS, levelsWith } from '../../../../node/vm/cpu-levels.ts'
 import { vmSpec } from '../../../../node/vm/spec-checks.ts'
+import { writeSpec } from '../../../../node/vm/stored-spec.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { type Engine, message, type Platform } from '../../../../protocols/move/messages.ts'
 import { spelled } from '../../../../protocols/phrases.ts'
@@ -153,4 +155,15 @@ test('a cold move to a host that cannot give the CPU model is refused, and chang
     /bb-1 cannot give .*Skylake-Server: it lacks avx512/,
   )
   t.is(mesh.vm(host, id)?.move, undefined)
+})
+
+test('hot-plugged memory prevents a live move only under the emulator, and only until the next boot', (t) => {
+  const spec = vmSpec.parse({ name: 'web', machine: 5, memoryMiB: 640, disks: [{ image: 'debian' }] })
+  const booted = writeSpec(spec)
+  const grown = writeSpec({ ...spec, pluggedMiB: [128] })
+  const under = (driver: string): Engine => ({ driver, version: '10.0.13' })
+  t.regex(whyNeverLive(booted, grown, under('tcg')) ?? '', /must be restarted/)
+  t.is(whyNeverLive(booted, grown, under('kvm')), undefined)
+  t.is(whyNeverLive(grown, booted, under('tcg')), undefined)
+  t.is(whyNeverLive(grown, undefined, under('tcg')), undefined)
 })
