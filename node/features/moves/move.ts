@@ -1,6 +1,6 @@
 /** Starts or forecasts a move, once the source and the destination have checked that it can succeed. */
 import type { Failure } from '../../../protocols/errors.ts'
-import { attempt, type Routine, suspend } from '../../base/routine.ts'
+import { attempt, poll, type Routine, suspend } from '../../base/routine.ts'
 import { namesSigners } from '../../state/signers.ts'
 import { permitMove, inviteOwnMove } from '../../toolkit/invitations.ts'
 import { CHANGED_SPECS, PAIRS, WAYS_BACK } from '../../../protocols/features.ts'
@@ -40,6 +40,12 @@ import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { checkWorkloadMove, moveWorkload } from './workload-move.ts'
+
+/**
+ * The time that a move waits until its guest's CPU is known, without which the move would be cold. A very busy host needs
+ * many seconds to learn that after the guest's start. The wait is shorter than that of a forwarded request.
+ */
+const ENGINE_MS = 15_000
 
 /** The parameters of a move, which its job's record keeps until the logs have the move. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
@@ -283,6 +289,8 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
   const running =
     params.mode === 'cold' ? undefined : runningSpec(spec, context.vms.startedSpec(vm.id), params.bridges)
   const isLiveWanted = params.mode !== 'cold' && hasMemory(context.vms.moving.stateOf(vm.id))
+  const { transfer } = context.ports.drivers.of(vm.id)
+  if (isLiveWanted && transfer !== undefined) yield* poll(ENGINE_MS, () => transfer.engine(vm.id))
   function* checkSite(site: string): Routine<Target> {
     if (site !== target.site && namesSigners(agreement.mesh.state, site))
       refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'the site names signers, so --to has to name it' })

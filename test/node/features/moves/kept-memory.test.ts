@@ -120,6 +120,18 @@ test('a destination that has missed the cancel of a move does not take a later m
   t.deepEqual(mesh.whereRuns(id), ['bb-1'])
 })
 
+test('a move waits until a busy host knows the CPU of its guest, and is then live', (t) => {
+  const mesh = new Mesh()
+  const id = mesh.running('web', 'aa-1')
+  const { transfer } = mesh.context('aa-1').ports.drivers.of(id)
+  const engine = transfer?.engine(id)
+  const knownMs = mesh.world.nowMs + 3_000
+  Object.assign(transfer ?? {}, { engine: () => (mesh.world.nowMs < knownMs ? undefined : engine) })
+  const job = begin(mesh, 'aa-1', 'bb-1')
+  mesh.until('it is done', () => mesh.job('aa-1', job)?.state === 'done')
+  t.like(mesh.job('aa-1', job), { result: { mode: 'live' } })
+})
+
 test('a destination whose disk fills up during the copy is named, and the guest runs on', (t) => {
   const mesh = new Mesh()
   const id = mesh.running('web', 'aa-1')
