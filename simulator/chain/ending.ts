@@ -66,6 +66,7 @@ export async function ending(chain: Chain): Promise<void> {
   await checkNamed(chain)
   for (const host of shops.dead) await bury(chain, host)
   if (await followAdvice(chain)) await pullPlug(chain)
+  await reviveEmptySites(chain)
   await readEverything(chain)
   await checkCaughtUp(chain)
   chain.end()
@@ -297,6 +298,19 @@ async function followAdvice(chain: Chain): Promise<boolean> {
     )
   }
   return left.length === 0
+}
+
+/**
+ * Follows the advice of `status` for a site whose new host has found no leader. If all VMs of that site run elsewhere,
+ * `followAdvice` has had no reason to.
+ */
+async function reviveEmptySites(chain: Chain): Promise<void> {
+  const isUnrecorded = ({ node, terms }: SimHost): boolean =>
+    node?.context.agreement.site.state.hosts[terms.id] === undefined
+  if (!chain.shops.up().some(isUnrecorded)) return
+  for (const problem of await chain.problemsAt(officeOf(chain)))
+    if (problem.kind === 'lost-group') await takeAdvice(chain, problem)
+  await until(chain, ADVICE_MS.all, () => !chain.shops.up().some(isUnrecorded))
 }
 
 async function takeAdvice(chain: Chain, { next: [program, ...words], on, text }: ProblemView): Promise<void> {
