@@ -16,6 +16,8 @@ import type { Arch } from '../../vm/hardware.ts'
 
 /** The timeout for each step of probing QEMU. A whole probe takes 0.2 s on an idle host. */
 const PLATFORM_MS = 30_000
+/** The timeout for a whole probe. A shorter limit would make a very busy host repeat the probe without end. */
+const PROBE_MS = 4 * PLATFORM_MS
 /**
  * The most properties of a CPU that are asked for at once. There are more than a hundred, and on a busy host QEMU's
  * other commands would time out behind them.
@@ -80,7 +82,7 @@ export async function platformOf(accelerator: Accelerator, arch: Arch = 'x86-64'
     ['-machine', machineOf(arch, accelerator), '-cpu', 'max', '-m', '16M'],
     ['-S', '-nodefaults', '-no-user-config', '-display', 'none', '-qmp', 'stdio'],
   ]
-  const { child } = spawnTool(SYSTEMS[arch].program, options.flat(), { timeout: PLATFORM_MS })
+  const { child } = spawnTool(SYSTEMS[arch].program, options.flat(), { timeout: PROBE_MS })
   try {
     const qmp = await connectQmp(
       Duplex.from({ readable: child.stdout, writable: child.stdin }),

@@ -26,10 +26,12 @@ const PROBE_PAUSE_MS = { min: 5_000, max: 600_000 }
  */
 const STARTS_WAIT_FOR = 3
 /**
- * The time that a peer waits for the results of probing KVM and QEMU, after its own start or an upgrade of QEMU, so that
- * it does not answer the first move without them.
+ * The time that a starting peer waits for the results of probing KVM and QEMU, so that it does not answer the first
+ * move without them.
  */
 const OPENING_MS = 3_000
+/** The time that the check of a move waits for a query of QEMU that is in progress, as after an upgrade of QEMU. */
+const CHECK_MS = 12_000
 /** How soon QEMU is asked again after it has failed to answer. */
 const ASK_AGAIN_MS = 10_000
 
@@ -105,7 +107,7 @@ export class HostQemu {
     if (this.isAutomatic && this.accelerator === 'none') await this.#probe()
     const reading = this.#read(arch)
     if (reading !== undefined && reading.result === undefined)
-      await Promise.race([reading.done, idle(OPENING_MS)])
+      await Promise.race([reading.done, idle(CHECK_MS)])
     return this.#probed
   }
 
