@@ -88,6 +88,8 @@ export const BARRED_VMS = 39
 export const FAST_DISKS = 40
 export const OWNED_FACTS = 41
 export const WAYS_BACK = 42
+export const IMAGE_COPIES = 43
+export const EARLY_STARTS = 44
 
 /** All features, in the order of their levels. docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -375,6 +377,18 @@ export const FEATURES: readonly Feature[] = [
       'the mesh has no recovery key',
       'no new host can join a site whose hosts were all removed, a removed host cannot be declared stolen, and `site grant --all` misses the sites that join later with limited tokens',
     ].join('; '),
+  },
+  {
+    level: IMAGE_COPIES,
+    name: 'copies of images',
+    gates: 'the pins of images on several hosts',
+    until: '`image pin --copies` is refused',
+  },
+  {
+    level: EARLY_STARTS,
+    name: 'early starts',
+    gates: 'field `early` of VMs, of their origins and of spares',
+    until: '`--early` is refused',
   },
 ]
 
