@@ -117,6 +117,7 @@ export class Node {
       context: later.context,
       guests: () => guests,
       reached: () => observation.liveness.reached(),
+      changed: () => observation.publishSoon(),
     })
     const guests: Guests = new Guests(config, ports, {
       ...shared,

@@ -1,4 +1,5 @@
 /** What people read about each failure of errors.ts: a sentence, and what to type next. docs/reference/errors.md is printed from RULES. */
+import { size, span } from './amounts.ts'
 import type { Absence, Code, Failure, FilePosition } from './errors.ts'
 import type { Spelled } from './phrases.ts'
 import { many } from './plural.ts'
@@ -16,22 +17,8 @@ export type Rule<C extends Code> = {
 
 const later = (pending: boolean | undefined): string =>
   pending === true ? '; the command may still be carried out once the disk can be written' : ''
-/** Formats a duration. The generator of docs/reference/errors.md passes the field's name instead of a number. */
-function span(ms: number): string {
-  if (!Number.isFinite(ms)) return String(ms)
-  if (ms < 1_000) return `${Math.round(ms)} ms`
-  if (ms < 120_000) return `${Math.round(ms / 100) / 10} s`
-  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`
-}
 /** Shortens a long source such as a magnet link, whose beginning is enough to identify it. */
 const brief = (source: string): string => (source.length > 100 ? `${source.slice(0, 97)}...` : source)
-/** Formats a size. The generator of docs/reference/errors.md passes the field's name instead of a number. */
-function size(bytes: number): string {
-  if (!Number.isFinite(bytes)) return String(bytes)
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
-  const unit = Math.min(units.length - 1, Math.max(0, Math.floor(Math.log2(Math.max(1, bytes)) / 10)))
-  return `${Math.round((bytes / 1024 ** unit) * 10) / 10} ${units[unit]}`
-}
 /** No timeout for a peer is shorter than this, so a quicker failure means that the connection failed. */
 const QUICK_MS = 500
 const at = (place: FilePosition): string => `${place.file}:${place.line}:${place.column}: ${place.key}`
@@ -985,6 +972,13 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 4,
     say: (f) => `${f.vm} is busy: ${f.by}`,
     next: () => 'godwit job list; to end a move: godwit job cancel JOB',
+  },
+  VM_INCOMPLETE: {
+    retry: true,
+    exit: 4,
+    say: (f) =>
+      `${f.vm} has started early, and ${size(f.missingBytes)} of its disks are still to come${f.leftMs === undefined ? '' : `, in about ${span(Math.max(1_000, f.leftMs) || f.leftMs)}`}`,
+    next: (f) => `godwit wait ${f.vm} --for complete`,
   },
   QUEUE_FULL: {
     retry: true,

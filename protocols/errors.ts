@@ -44,6 +44,8 @@ export type Failure =
   | { code: 'BACKUP_KEY'; place: string; isWrong: boolean }
   | { code: 'BACKUP_DAMAGED'; place: string; why: string }
   | { code: 'DRILL_FAILED'; vm: string; why: string }
+  /** `leftMs` is absent while the speed of the download is unknown, or nothing arrives. */
+  | { code: 'VM_INCOMPLETE'; vm: string; missingBytes: number; leftMs?: number }
   /** `which` completes the sentence "the VM has no recovery point …". */
   | { code: 'NO_POINT'; vm: string; which: string; silent?: string[]; place?: string }
   | { code: 'NO_FILE'; vm: string; path: string }

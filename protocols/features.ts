@@ -387,8 +387,8 @@ export const FEATURES: readonly Feature[] = [
   {
     level: EARLY_STARTS,
     name: 'early starts',
-    gates: 'field `early` of VMs, of their origins and of spares',
-    until: '`--early` is refused',
+    gates: 'field `early` of VMs, of their origins and of spares; `isDrill` of an origin',
+    until: '`--early` is refused, and drills record no reads',
   },
 ]
 

@@ -90,6 +90,10 @@ export const DATABASE_REOPEN_BYTES = 8 * 1024 ** 2
 export const PRUNE_BYTES_PER_SECOND = 64 * 1024 ** 2
 /** The most pinned images on one peer. */
 export const PINS_MAX = 4_096
+/** The most images that one peer keeps for the early starts of other hosts. */
+export const HOLDS_MAX = 4_096
+/** The most chunks of one disk whose order a drill records. That is 1 GiB, and a Linux server reads a fifth of it to boot. */
+export const READS_MAX = 4_096
 /** The most images in one request that asks another peer to confirm that it has copies. */
 export const CONFIRM_COPY_IMAGES_MAX = 64
 /** The most peers that are asked to confirm that they have copies of images. */

@@ -9,7 +9,7 @@
  */
 import { type DiskImage, diskImage, type DiskState, diskState } from './disk-state.ts'
 import { compareEpochs, epoch } from './epoch.ts'
-import { PAIRS } from './features.ts'
+import { EARLY_STARTS, PAIRS } from './features.ts'
 import { imageId, name, peerId, ulid, vmId } from './ids.ts'
 import {
   DELTA_BYTES_MAX,
@@ -167,6 +167,10 @@ export const origin = record({
   isCopy: since(PAIRS, optional(boolean)),
   /** The details of the takeover, if the VM was taken over from a lost host. */
   takeover: since(PAIRS, optional(takeover)),
+  /** Whether the guest starts while the point's disks are still being downloaded. */
+  early: since(EARLY_STARTS, optional(boolean)),
+  /** Whether the VM belongs to a drill, so that its host records the order in which the guest reads. */
+  isDrill: since(EARLY_STARTS, optional(boolean)),
 })
 export type Origin = Of<typeof origin>
 

@@ -8,8 +8,8 @@
  */
 import { name } from './ids.ts'
 import { SPEC_BYTES_MAX } from './limits.ts'
-import { type Fields, oneOf, optional, type RecordOf, since, text } from './shape.ts'
-import { FLEETS, NETWORKS, STACKS } from './features.ts'
+import { boolean, type Fields, oneOf, optional, type RecordOf, since, text } from './shape.ts'
+import { EARLY_STARTS, FLEETS, NETWORKS, STACKS } from './features.ts'
 import { issuedAddresses } from './networks.ts'
 import { renewal } from './renewal.ts'
 
@@ -29,6 +29,8 @@ export const VM_RECORD = {
    * change as a new VM generation id.
    */
   restoredBy: since(STACKS, optional(text(64))),
+  /** Whether the VM's first guest starts while the images of its disks are still being downloaded. */
+  early: since(EARLY_STARTS, optional(boolean)),
 }
 export type VmRecord = RecordOf<typeof VM_RECORD>
 

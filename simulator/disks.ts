@@ -22,7 +22,7 @@ import type { DiskState } from '../protocols/disk-state.ts'
 import { type Failure, GodwitError } from '../protocols/errors.ts'
 import type { ChunkId, ImageId, VmId } from '../protocols/ids.ts'
 import { type Done, must, ok, refuse, refuseIf } from '../protocols/outcome.ts'
-import { contentOf, pack, unpackSync } from '../storage/images/chunk-content.ts'
+import { contentOf, pack } from '../storage/images/chunk-content.ts'
 import {
   buildManifest,
   chunkAt,
@@ -35,6 +35,7 @@ import {
 import type { SimChunkStore, SimManifestStore } from './chunk-store.ts'
 import type { Moment, Series } from '../node/drivers/moment.ts'
 import { simDeltas, storeWrites } from './deltas.ts'
+import { takeArrived } from './early-reads.ts'
 import { COUNTER_CHUNK, isBrokenImage } from './guest.ts'
 import { outcomeOf } from './outcome-of.ts'
 import type { World } from './world.ts'
@@ -51,9 +52,9 @@ export type Disk = {
   readonly base: Manifest
   readonly bytes: number
   /** The chunks of the simulated disk's base image. Like a real backing file, they stay when the chunk store drops them. */
-  readonly frames: ReadonlyMap<ChunkId, Uint8Array | undefined>
-  /** The chunk to which simulated guests write their counter, as it is in the disk's base image. */
-  readonly counter: Uint8Array | undefined
+  readonly frames: Map<ChunkId, Uint8Array | undefined>
+  /** After an early start, the indexes of the base's chunks that have not arrived (early-reads.ts). */
+  readonly absent?: Set<number>
   /** The chunks written since the disk was made, by index. */
   readonly written: Map<number, Uint8Array>
   /** For a disk that `change` has made, the images that `madeFrom` reports instead of the disk's base. */
@@ -147,6 +148,8 @@ type Shelf = Folder & {
   /** The name of the host's only pool, if it has a pool. */
   pool: string | undefined
   isPoolAway: boolean
+  /** The chunks that the guest of a drill reads from its first disk. */
+  drillReads: number[]
 }
 
 export type Stores = { readonly chunks: SimChunkStore; readonly manifests: SimManifestStore }
@@ -158,6 +161,7 @@ export class SimDisks implements Disks {
   readonly #shelf: Shelf
   /** The disks that are staged for each VM. They are lost when the peer's process ends. */
   readonly #staged = new Map<VmId, Disk[]>()
+  readonly #recorded = new Set<VmId>()
   #dead = false
   #store: StoreAccess | undefined
   /** Returns the pool that a VM's spec asks for. */
@@ -198,6 +202,7 @@ export class SimDisks implements Disks {
       copies: () => [],
       pool: undefined,
       isPoolAway: false,
+      drillReads: [COUNTER_CHUNK],
     }
   }
 
@@ -395,7 +400,8 @@ export class SimDisks implements Disks {
    * @returns Whether the disk was merged.
    */
   *#merge(disk: Disk, isThere: () => boolean): Routine<boolean> {
-    if (!isThere()) return false
+    takeArrived([disk], this.#stores.chunks)
+    if (!isThere() || this.incomplete?.has(disk.base.image) === true) return false
     const { point } = disk
     const before = neededBy(disk)
     const [captured] = yield* waitFor<CapturedDisk[]>((done) => this.captureAll([disk], done))
@@ -431,25 +437,35 @@ export class SimDisks implements Disks {
       const ids = chunkIds(base)
       const held = yield* waitFor<boolean[]>((done) => chunks.has(ids, done))
       const missing = held.filter((each) => !each).length
-      if (missing > 0) refuse({ code: 'CHUNK_MISSING', image: base.image, chunks: missing })
+      const isEarly = this.incomplete?.has(base.image) === true
+      if (missing > 0 && !isEarly) refuse({ code: 'CHUNK_MISSING', image: base.image, chunks: missing })
       const frames = new Map(ids.map((id) => [id, chunks.peek(id)]))
-      const damaged = ids.find((id) => frames.get(id) === undefined)
+      const damaged = ids.find((id, at) => held[at] === true && frames.get(id) === undefined)
       if (damaged !== undefined) {
         yield* waitFor((done) => chunks.read(damaged, done))
         continue
       }
-      const counter = yield* this.#counterOf(base)
+      const indexes = Array.from({ length: missing > 0 ? chunkCount(base) : 0 }, (_, index) => index)
+      const isAbsent = (id: ChunkId | undefined): boolean => id !== undefined && frames.get(id) === undefined
+      const absent = new Set(indexes.filter((index) => isAbsent(chunkAt(base, index))))
       const bytes = Math.max(source.bytes, base.bytes)
-      ready = [...ready, { base, bytes, frames, counter, written: new Map() }]
+      ready = [...ready, { base, bytes, frames, ...(absent.size > 0 && { absent }), written: new Map() }]
     }
   }
 
-  *#counterOf(base: Manifest): Routine<Uint8Array | undefined> {
-    const id = idAt(base, COUNTER_CHUNK)
-    if (id === undefined) return undefined
-    const frame = yield* waitFor<Uint8Array>((done) => this.#stores.chunks.read(id, done))
-    return unpackSync(id, frame, chunkLength(base, COUNTER_CHUNK))
+  get incomplete(): StoreAccess['incomplete'] {
+    return this.#store?.incomplete
   }
+
+  /** Returns the VM's disks, with all chunks of their bases that have arrived by now. */
+  arrived(vm: VmId): Disk[] {
+    const disks = this.#shelf.vms.get(vm) ?? []
+    takeArrived(disks, this.#stores.chunks)
+    return disks
+  }
+
+  readonly recordReads = (vm: VmId): void => void this.#recorded.add(vm)
+  readonly takeReads = (vm: VmId): number[][] => (this.#recorded.delete(vm) ? [this.#shelf.drillReads] : [])
 
   capture(vm: VmId, done: Done<CapturedDisk[]>, { series }: Moment = {}): void {
     const disks = this.#shelf.vms.get(vm)
@@ -614,7 +630,7 @@ export class SimDisks implements Disks {
    */
   readChunk(vm: VmId, index: number): Uint8Array | undefined {
     const disk = this.#counting(vm)
-    return disk?.written.get(index) ?? (index === COUNTER_CHUNK ? disk?.counter : undefined)
+    return index === COUNTER_CHUNK ? disk && contentAt(disk, index) : disk?.written.get(index)
   }
 
   /** Returns the size of a chunk in bytes, or 0 if the disk has no such chunk. */
@@ -705,11 +721,11 @@ export class SimDisks implements Disks {
 
 export const cloned = (disk: Disk): Disk => ({ ...disk, written: new Map(disk.written), point: undefined })
 
-/** A chunk as a guest reads it; undefined beyond the end of the disk. */
+/** A chunk as a guest reads it; undefined beyond the end of the disk, and while the chunk has not arrived. */
 export function contentAt(disk: Disk, index: number): Uint8Array | undefined {
   const written = disk.written.get(index)
   const length = lengthAt(disk, index)
-  if (written !== undefined || length === 0) return written
+  if (written !== undefined || length === 0 || disk.absent?.has(index)) return written
   const id = idAt(disk.base, index)
   return id === undefined ? Buffer.alloc(length) : contentOf({ id, frame: disk.frames.get(id) as Uint8Array })
 }

@@ -18,6 +18,7 @@ import { GodwitError } from '../protocols/errors.ts'
 import type { ImageId, VmId } from '../protocols/ids.ts'
 import { failed, must, ok, type Done, type Outcome } from '../protocols/outcome.ts'
 import { contentAt, type Disk, type LateWrites, lengthAt, type SimDisks } from './disks.ts'
+import { absentIn, bootReads, MISS_MS, nextReads, type Read, READ_MS, waitingAmong } from './early-reads.ts'
 import { counterContent, COUNTER_CHUNK, countOf, serialLines, type Session } from './guest.ts'
 import { outcomeOf } from './outcome-of.ts'
 import type { Random } from './random.ts'
@@ -59,7 +60,8 @@ const TIMES: SimTimes = {
   inspectMs: { min: 50, max: 200 },
 }
 
-type Stall = 'copy' | 'fence' | 'suspend'
+/** A guest stalls for a `read` of a chunk that has not arrived, and is also reported as paused for `data` if that lasts. */
+type Stall = 'copy' | 'fence' | 'suspend' | 'read' | 'data'
 
 type Guest = {
   machine: MachineConfig
@@ -91,6 +93,10 @@ type Guest = {
    * `inspect`.
    */
   knownTo: number
+  /** The reads for which the guest has waited since `sinceMs`, after an early start. */
+  waiting?:
+    | { readonly reads: readonly Read[]; readonly sinceMs: number; readonly isBoot: boolean }
+    | undefined
   readonly onEnd: (() => void)[]
   /** The callbacks of writes that the guest has not yet seen complete. */
   readonly unacknowledged: (() => void)[]
@@ -109,6 +115,8 @@ type Host = {
   life: number
   listener: ((event: MachineEvent) => void) | undefined
   pids: number
+  /** How often a guest has been paused for data. */
+  starved: number
   readonly onEnd: ((vm: VmId, why: Ended['why']) => void)[]
   /** Passes a guest's writes on to its synchronous copy, or stalls the guest. */
   mirror: (vm: VmId) => void
@@ -125,6 +133,7 @@ const newHost = (): Host => ({
   life: 0,
   listener: undefined,
   pids: 1_000,
+  starved: 0,
   onEnd: [],
   mirror: () => {},
   whyUnfit: () => undefined,
@@ -176,7 +185,11 @@ export class SimHypervisor implements Guests {
       for (const event of this.#host.untold.splice(0)) this.#host.listener?.(event)
       for (const guest of this.#host.guests.values())
         if (guest.state === 'awaiting' && guest.knownTo !== this.#life) this.#end(guest, 'killed')
-      for (const guest of this.#host.guests.values()) guest.knownTo = this.#life
+      for (const guest of this.#host.guests.values()) {
+        const isNew = guest.knownTo !== this.#life
+        guest.knownTo = this.#life
+        if (isNew && guest.state === 'running') this.#readOn(guest)
+      }
       return [...this.#host.guests.values()].map(describe).sort((a, b) => (a.vm < b.vm ? -1 : 1))
     })
   }
@@ -230,8 +243,29 @@ export class SimHypervisor implements Guests {
   #boot(guest: Guest): void {
     const { epoch, vm } = guest.machine
     guest.state = 'running'
+    this.#disks.arrived(vm)
     this.#startCounting(guest)
+    this.#readOn(guest)
     this.#world.record(`${this.#name}: ${vm} runs under ${printEpoch(epoch)}, count=${guest.base}`)
+  }
+
+  /** Lets a guest read the chunks that its disks lack, until they lack none (early-reads.ts). */
+  #readOn(guest: Guest): void {
+    const { vm } = guest.machine
+    if (this.#dead || this.#host.guests.get(vm) !== guest) return
+    const { nowMs } = this.#world
+    const isBoot = guest.waiting?.isBoot ?? bootReads(this.#disks.shelf.vms.get(vm) ?? []).length > 0
+    const disks = this.#disks.arrived(vm)
+    const reads = waitingAmong(guest.waiting?.reads ?? nextReads(disks, this.#random), this.#disks.incomplete)
+    guest.waiting =
+      reads.length === 0 ? undefined : { reads, sinceMs: guest.waiting?.sinceMs ?? nowMs, isBoot }
+    if (isBoot && reads.length === 0) {
+      guest.base = countOf(this.#disks.readChunk(vm, COUNTER_CHUNK))
+      Object.assign(this.#host.logs.get(vm)?.at(-1) ?? {}, { from: guest.base, to: guest.base })
+    }
+    this.stall(vm, 'read', reads.length > 0)
+    this.stall(vm, 'data', nowMs - (guest.waiting?.sinceMs ?? nowMs) >= MISS_MS)
+    if (absentIn(disks).length > 0) this.#world.after(READ_MS, () => this.#readOn(guest))
   }
 
   #startCounting(guest: Guest): void {
@@ -501,10 +535,12 @@ export class SimHypervisor implements Guests {
     else guest.stalls.delete(by)
     const sinceMs = guest.stalls.size === 0 ? undefined : (guest.stalledMs ?? this.#world.nowMs)
     this.#keepingCount(guest, () => (guest.stalledMs = sinceMs))
-    if (by === 'copy') return
+    if (by === 'copy' || by === 'read') return
     this.#world.changes++
     if (by === 'suspend') return
-    this.#world.record(`${this.#name}: ${vm} is ${isStalled ? 'frozen' : 'thawed'}`)
+    if (by === 'data' && isStalled) this.#host.starved++
+    const [begins, ends] = by === 'data' ? ['waits for data', 'has its data'] : ['is frozen', 'is thawed']
+    this.#world.record(`${this.#name}: ${vm} ${isStalled ? begins : ends}`)
     this.#tell(guest, { kind: 'changed', machine: describe(guest) })
   }
 
@@ -699,6 +735,7 @@ function stateOf({ arrived, paused, stalls, state }: Guest): Pick<Machine, 'stat
   if (state === 'held' || state === 'awaiting')
     return arrived === undefined ? { state: 'held', ...(paused && { paused }) } : { state: 'held', arrived }
   if (stalls.has('fence')) return { state: 'paused', paused: 'fenced' }
+  if (stalls.has('data') && paused === undefined) return { state: 'paused', paused: 'no-data' }
   return paused === undefined ? { state: 'running' } : { state: 'paused', paused }
 }
 

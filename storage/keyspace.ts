@@ -79,6 +79,12 @@ export const KEYSPACE = {
   },
   volume: { prefix: 'volume/', what: 'free volumes whose images this host keeps' },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
+  incomplete: {
+    prefix: 'incomplete/',
+    what: 'images on which guests have started early, until all of their chunks are here',
+  },
+  hold: { prefix: 'hold/', what: 'images that this peer keeps for the early starts of other hosts' },
+  reads: { prefix: 'reads/', what: 'by VM, the order in which its last drill has read its disks' },
   publication: { prefix: 'publication/', what: 'images published for BitTorrent clients, by info hash' },
   held: { prefix: 'held/', what: 'how much of each image this peer has, as last counted' },
   alerts: { prefix: 'alerts', what: 'the alerts that have fired and are not resolved' },

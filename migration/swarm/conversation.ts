@@ -118,7 +118,7 @@ export class Conversation {
   hello(
     image: ImageId,
     blocks: boolean,
-    terms: Pick<Hello, 'group' | 'changes' | 'need' | 'purpose'> = {},
+    terms: Pick<Hello, 'group' | 'changes' | 'gains' | 'need' | 'purpose'> = {},
   ): void {
     this.#channel.countAs?.(terms.purpose ?? 'images')
     const manifest = terms.group !== undefined

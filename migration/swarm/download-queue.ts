@@ -6,7 +6,7 @@
 import { DOWNLOADS_MAX } from '../../protocols/limits.ts'
 import type { DownloadRequest } from './download-requests.ts'
 
-export type Queued = Pick<DownloadRequest, 'isUrgent' | 'lane' | 'only' | 'sources'>
+export type Queued = Pick<DownloadRequest, 'isUrgent' | 'lane' | 'only' | 'reader' | 'sources'>
 
 /**
  * The most concurrent downloads in each lane (first copies, replicas, and all others), in total and from one source.
@@ -29,9 +29,9 @@ export function nextDownload<T extends Queued>(
 ): T | undefined {
   let best: { readonly request: T; readonly beside: number } | undefined
   for (const request of waiting) {
-    // Urgent downloads need no slot, because a guest stays off until they end. Manifests need none, because they are
+    // Urgent downloads need no slot, because a guest waits for them. Manifests need none, because they are
     // small.
-    if (request.isUrgent || request.only === 'manifest') return request
+    if (request.isUrgent || request.reader || request.only === 'manifest') return request
     const slots = SLOTS[request.lane ?? 'other']
     const inLane = running.filter(({ lane }) => lane === request.lane)
     const beside = inLane.filter(({ sources }) => sources[0] === request.sources[0]).length

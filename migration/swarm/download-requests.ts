@@ -12,6 +12,16 @@ const PROGRESS_MS = 250
 
 export type Result = { readonly manifest: Manifest; readonly report: Report }
 
+/** What a download needs to know about a guest that already runs on its image (read-order.ts). */
+export type Reader = {
+  /** The chunks that the guest has missed so far. `Swarm.hurry` reports later misses. */
+  readonly missed: ReadonlySet<number>
+  /** The chunks that an earlier boot has read, in order. */
+  readonly recorded: readonly number[]
+  /** Called for each chunk that can be read from the store. */
+  onStored(index: number): void
+}
+
 export type DownloadRequest = {
   readonly image: ImageId
   /**
@@ -40,6 +50,8 @@ export type DownloadRequest = {
    * image. Pass the blank image if there is no earlier image, as for a delta: the download then fetches whole chunks.
    */
   readonly like?: ImageId | undefined
+  /** Set if a guest already runs on the image. Chunks are then fetched whole, in the order in which it needs them. */
+  readonly reader?: Reader | undefined
   /** Returns whether a peer belongs to this site. Such peers are preferred as sources. */
   readonly isSameSite: (peer: PeerId) => boolean
   /** Called when the download leaves the queue and begins. */
@@ -89,6 +101,10 @@ export class DownloadRequests {
 
   get isUrgent(): boolean {
     return [...this.#requests].some(({ isUrgent }) => isUrgent)
+  }
+
+  get reader(): Reader | undefined {
+    return this.#requests.values().find(({ reader }) => reader)?.reader
   }
 
   /** The traffic category of the oldest request. */

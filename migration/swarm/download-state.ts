@@ -8,6 +8,7 @@ import { DOWNLOAD_BYTES_MAX } from '../../protocols/limits.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { isSet, set } from '../../protocols/swarm/have-map.ts'
 import { type Meter, startMeter } from './progress.ts'
+import type { ReadOrder } from './read-order.ts'
 import { type Request, addCandidate, type Source } from './source.ts'
 
 export const HERE = 0
@@ -78,6 +79,8 @@ export type DownloadState = {
   lastDataMs: number
   /** The longest recent time from a request to its chunk. */
   slowestMs: number
+  /** The order of the chunks, if a guest already runs on the image. */
+  order?: ReadOrder
   readonly meter: Meter
 }
 

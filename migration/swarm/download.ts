@@ -35,6 +35,7 @@ import { type Effect, type Event, step } from './picker.ts'
 import type { SwarmPorts } from './ports.ts'
 import { prepare } from './preparation.ts'
 import { progressOf, type Report } from './progress.ts'
+import { isRead, newReadOrder } from './read-order.ts'
 import { type SourceChannel, SourceChannels } from './source-channels.ts'
 import { SourceDiscovery } from './source-discovery.ts'
 
@@ -58,6 +59,8 @@ type Callbacks = {
   bytesMax(): number
   /** Called for each stored chunk. `isCopy` is true if the chunk came from a peer of this site. */
   chunkStored(index: number, id: ChunkId, isCopy: boolean): void
+  /** Returns whether a guest is reading the image of any download of this peer. */
+  isAnyRead(): boolean
   isBanned(peer: PeerId): boolean
   ban(peer: PeerId): void
   ended(): void
@@ -157,10 +160,13 @@ export class Download {
   }
 
   join(request: DownloadRequest): { cancel(): void } {
+    const isFirstReader = request.reader !== undefined && this.#requests.reader === undefined
     this.#requests.add(request)
+    if (isFirstReader) this.#followReader()
     this.#channels.limit(this.#requests.bytesPerSecond)
     // Metered sources are used at once if a guest is waiting, or if only the named peers can help.
-    if (request.isUrgent || request.exclusive || request.like) this.#channels.callsMetered = true
+    if (request.isUrgent || request.reader || request.exclusive || request.like)
+      this.#channels.callsMetered = true
     this.addSources(...request.sources)
     if (this.#manifest !== undefined) this.#answerManifestRequests(this.#manifest)
     return {
@@ -169,6 +175,35 @@ export class Download {
         if (isCancelled && this.#requests.isEmpty) this.#end()
       },
     }
+  }
+
+  /**
+   * Lets a guest's reads decide the order of the chunks. Open channels are opened again, because their sources may
+   * super-seed, and so hide chunks that the guest needs.
+   */
+  #followReader(): void {
+    for (const channel of this.#channels.open()) this.#lose(channel)
+    this.#blocks?.close()
+    this.#blocks = undefined
+    this.#beginOrder()
+  }
+
+  #beginOrder(): void {
+    const { reader } = this.#requests
+    if (reader === undefined || this.#state === undefined) return
+    this.#state.order = newReadOrder(reader.recorded)
+    this.hurry([...reader.missed])
+  }
+
+  /** Fetches these chunks before all others, because a guest waits for them. */
+  hurry(indexes: readonly number[]): void {
+    this.#step({ kind: 'missed', indexes })
+  }
+
+  /** Whether a guest is reading this image. */
+  get isRead(): boolean {
+    const order = this.#state?.order
+    return order !== undefined && isRead(order, this.#ports.clock.nowMs())
   }
 
   /** Adds peers that hold chunks of the image, or soon will. */
@@ -221,6 +256,7 @@ export class Download {
     }
     if (this.#phase === 'finding' && isCalling && !this.#manifestSearch.tick(nowMs)) return this.#starve(1)
     if (this.#state !== undefined) this.#state.bytesMax = this.#callbacks.bytesMax()
+    if (this.#state?.order !== undefined) this.#state.order.isOtherRead = this.#callbacks.isAnyRead()
     const receivingFrom = this.#receivingFrom()
     if (this.#phase === 'fetching') this.#blocks?.tick(nowMs, receivingFrom)
     this.#step({ kind: 'tick', receivingFrom })
@@ -332,6 +368,7 @@ export class Download {
     this.#phase = 'fetching'
     if (this.#earlier() !== undefined && missing.count <= INDEXES_MAX) this.#need = [...missing]
     this.#blocks = this.#openBlocks(manifest)
+    this.#beginOrder()
     for (const channel of this.#channels.open()) {
       if (channel.lacksManifest) this.#discovery.askAvailability(channel)
       // A source that was asked for the manifest's differences sends its map of held chunks only on request.
@@ -364,9 +401,11 @@ export class Download {
   }
 
   #hello(channel: SourceChannel, terms?: Pick<Hello, 'group' | 'changes' | 'need'>): void {
-    const { purpose } = this.#requests
-    channel.conversation?.hello(this.#image, this.#ports.blocks !== undefined, {
+    const { purpose, reader } = this.#requests
+    channel.conversation?.hello(this.#image, this.#ports.blocks !== undefined && reader === undefined, {
       ...terms,
+      // A source super-seeds only to a peer that reports its gains.
+      ...(reader && { gains: false }),
       ...(purpose && { purpose }),
     })
   }
@@ -457,7 +496,7 @@ export class Download {
 
   #openBlocks(manifest: Manifest): BlockFetch | undefined {
     const { blocks } = this.#ports
-    if (blocks === undefined || this.#isUnique) return undefined
+    if (blocks === undefined || this.#isUnique || this.#requests.reader) return undefined
     return new BlockFetch(
       manifest,
       {
@@ -542,6 +581,7 @@ export class Download {
         if (channel !== undefined) this.#channels.resetBackoff(channel)
         this.#callbacks.chunkStored(index, id, channel?.isSameSite === true)
         this.#reports.chunkGained(index)
+        this.#requests.reader?.onStored(index)
         this.#step({ kind: 'stored', index, bytes, ...(wireBytes !== undefined && { wireBytes }) })
       } else if (outcome.failure.code === 'CHUNK_CORRUPT') this.#step({ kind: 'corrupt', peer, index, bytes })
       else this.#finish(outcome)

@@ -75,6 +75,7 @@ export class Downloads {
       bytesMax: () =>
         Math.min(DOWNLOAD_BYTES_MAX, Math.max(SHARE_BYTES_MIN, DOWNLOADS_BYTES_MAX / this.#downloads.size)),
       chunkStored: (index, id, isCopy) => this.#chunkStored(image, index, id, isCopy),
+      isAnyRead: () => this.#downloads.values().some((each) => each.download.isRead),
       isBanned: (peer) => this.#isBanned(peer),
       ban: (peer) => this.#banned.set(peer, this.#ports.clock.nowMs() + BAN_MS),
       ended: () => {
@@ -103,6 +104,10 @@ export class Downloads {
    */
   downloaderChanged(peer: PeerId, image: ImageId, isActive: boolean): void {
     this.#downloads.get(image)?.download.downloaderChanged(peer, isActive)
+  }
+
+  hurry(image: ImageId, indexes: readonly number[]): void {
+    this.#downloads.get(image)?.download.hurry(indexes)
   }
 
   stop(): void {

@@ -12,6 +12,8 @@
  * every chunk is requested, an idle source may be asked for a chunk that another source would take twice as long to
  * send.
  *
+ * If a guest already runs on the image, its reads decide the order instead (read-order.ts).
+ *
  * A chunk may also be assembled from blocks (decision 13): it is handed to block-fetch.ts and not requested whole until
  * that hands it back. The same rules choose its source.
  *
@@ -24,7 +26,13 @@
  * Long: one state machine, whose rules use the same counts.
  */
 import type { PeerId } from '../../protocols/ids.ts'
-import { BLOCK_WORK_MS, NO_SOURCE_MS, SOURCE_SILENT_MS, SOURCES_MAX } from '../../protocols/limits.ts'
+import {
+  BLOCK_WORK_MS,
+  NO_SOURCE_MS,
+  REQUESTS_PER_SOURCE_MAX,
+  SOURCE_SILENT_MS,
+  SOURCES_MAX,
+} from '../../protocols/limits.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { isSet } from '../../protocols/swarm/have-map.ts'
 import { endgame, fasterSources, rarest } from './chunk-choice.ts'
@@ -45,6 +53,7 @@ import {
   updateChunk,
   WRITING,
 } from './download-state.ts'
+import { addMiss, budgetWithin, missedFor, nextInOrder } from './read-order.ts'
 import {
   type Request,
   addRequest,
@@ -121,6 +130,8 @@ export type Event =
     }
   /** Chunks that are fetched from this source by blocks are being worked on, at either end. */
   | { readonly kind: 'advanced'; readonly peer: PeerId }
+  /** A guest waits for these chunks. */
+  | { readonly kind: 'missed'; readonly indexes: readonly number[] }
   /** The periodic timer. `receivingFrom` has the sources that sent a part of a chunk since the last tick. */
   | { readonly kind: 'tick'; readonly receivingFrom?: ReadonlySet<PeerId> }
 
@@ -159,6 +170,11 @@ function apply(download: DownloadState, event: Event, nowMs: number, effects: Ef
     return checkTimeouts(download, nowMs, effects)
   }
   if (event.kind === 'stored') return finishWrite(download, event, nowMs)
+  if (event.kind === 'missed') {
+    const { order } = download
+    if (order !== undefined) for (const index of event.indexes) addMiss(download, order, index, nowMs)
+    return
+  }
   if (event.kind === 'source')
     return addSource(
       download,
@@ -303,7 +319,10 @@ function finishWrite(
   download.progressMs = nowMs
   download.storedMs = nowMs
   download.meter.compressedBytes += wireBytes
-  download.meter.fetchedBytes += lengthOf(download, index)
+  download.order?.missed.delete(index)
+  // A repeated chunk is counted once, when the chunk with the same content arrives.
+  if (download.order?.repeated.delete(index) !== true)
+    download.meter.fetchedBytes += lengthOf(download, index)
 }
 
 function removeSource(download: DownloadState, source: Source): void {
@@ -441,16 +460,32 @@ function requestChunks(download: DownloadState, source: Source, nowMs: number, e
   if (byBlocks.length > 0) effects.push({ kind: 'fetch-blocks', peer: source.peer, indexes: byBlocks })
   const frameBytes = frameBytesOf(download)
   const budget = budgetOf(source, frameBytes)
-  const inMemory = Math.floor((download.bytesMax - download.writingBytes) / frameBytes) - download.requested
-  const room = Math.min(budget - source.requests.size, inMemory)
-  // A message for each chunk would cost a tenth of the CPU of a fast link, so requests are collected.
-  if (room < Math.min(REQUEST_BATCH_MAX, Math.floor(budget / 8))) return
+  const { order } = download
   const indexes: number[] = []
-  while (indexes.length < room) {
+  const request = (index: number): void => {
+    addRequest(source, index, budget, nowMs)
+    download.requested++
+    changeStatus(download, index, 'off', 'due')
+    indexes.push(index)
+  }
+  const roomWithin = (requestsMax: number): number =>
+    Math.min(
+      requestsMax - source.requests.size,
+      Math.floor((download.bytesMax - download.writingBytes) / frameBytes) - download.requested,
+    )
+  if (order !== undefined && order.missed.size > 0)
+    for (const index of missedFor(download, order, source))
+      if (roomWithin(REQUESTS_PER_SOURCE_MAX) > 0) request(index)
+  const allowed = order === undefined ? budget : budgetWithin(order, budget, nowMs)
+  // A message for each chunk would cost a tenth of the CPU of a fast link, so requests are collected.
+  const isWorthwhile = roomWithin(allowed) >= Math.min(REQUEST_BATCH_MAX, Math.floor(allowed / 8))
+  const count = indexes.length + (isWorthwhile ? roomWithin(allowed) : 0)
+  while (indexes.length < count) {
     const faster = source.isExhausted ? [] : fasterSources(download, source)
     const index = source.isExhausted
       ? endgame(download, source, frameBytes)
-      : rarest(download, source, faster)
+      : ((order && faster.length === 0 ? nextInOrder(download, order, source) : undefined) ??
+        rarest(download, source, faster))
     if (index === undefined) {
       // The source is not marked as exhausted while chunks are left to faster sources, because it may still have to
       // send them.
@@ -458,10 +493,7 @@ function requestChunks(download: DownloadState, source: Source, nowMs: number, e
       source.isExhausted = true
       continue
     }
-    addRequest(source, index, budget, nowMs)
-    download.requested++
-    changeStatus(download, index, 'off', 'due')
-    indexes.push(index)
+    request(index)
   }
   if (indexes.length > 0) effects.push({ kind: 'want', peer: source.peer, indexes })
 }

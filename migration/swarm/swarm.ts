@@ -20,6 +20,8 @@ import { Server } from './server.ts'
 export type Swarm = {
   /** Downloads an image. Requests for the same image share one download. */
   download(request: DownloadRequest): { cancel(): void }
+  /** Fetches these chunks of a download with a `reader` before all others. */
+  hurry(image: ImageId, indexes: readonly number[]): void
   /** Reports that the store has lost chunks of the image, so that it stops counting as complete. */
   damaged(image: ImageId): void
   /** Ends all downloads and closes all channels. */
@@ -39,6 +41,7 @@ export function openSwarm(ports: SwarmPorts): Swarm {
   )
   return {
     download: (request) => downloads.start(request),
+    hurry: (image, indexes) => downloads.hurry(image, indexes),
     damaged: (image) => downloads.complete.forget(image),
     stop() {
       downloads.stop()

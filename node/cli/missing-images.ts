@@ -15,6 +15,7 @@ import { summary } from './output/job-summary.ts'
 
 /** An image that was downloaded, or that a dry run takes as downloaded. */
 type Obtained = { readonly name: string; readonly bytes: number }
+type Announced = (wireBytes: number) => void
 type Spec = {
   readonly arch?: string
   readonly runtime?: string
@@ -28,11 +29,14 @@ const PULL_MS = 24 * 3_600_000
 /**
  * Calls `create`. For each missing image, pulls the image and retries with its local name. Returns an exit status if
  * the operator declines the download. A dry run pulls nothing, and passes the missing images as `awaited`.
+ *
+ * @param announced Is called with the bytes that a pull would send, before the operator is asked.
  */
 export async function withImages<T extends object>(
   session: Session,
   spec: object,
   create: (spec: object, awaited?: readonly Obtained[]) => Promise<T>,
+  announced: Announced = () => {},
 ): Promise<T | number> {
   const pulled = new Set<string>()
   let awaited: Obtained[] | undefined
@@ -45,7 +49,7 @@ export async function withImages<T extends object>(
       const typed = failure.name
       pulled.add(typed)
       const reference = wanted.runtime === CONTAINER ? session.text('image') : undefined
-      const image = await obtain(session, typed, reference)
+      const image = await obtain(session, typed, reference, announced)
       if (image === undefined) throw error
       if (typeof image === 'number') return image
       if (session.has('dryRun')) awaited = [...(awaited ?? []), image]
@@ -67,6 +71,7 @@ async function obtain(
   session: Session,
   name: string,
   reference: string | undefined,
+  announced: Announced,
 ): Promise<Obtained | number | undefined> {
   const iso = session.has('dryRun') && typedIsos(session).find((each) => each.name === name)
   if (iso) return { name, bytes: iso.bytes }
@@ -79,17 +84,28 @@ async function obtain(
   })
   // An image that is pulled as SITE/NAME is called NAME at this site.
   if (typeof plan === 'object')
-    return (await pull(session, name, plan)) || { name: name.slice(name.indexOf('/') + 1), bytes: plan.bytes }
+    return (
+      (await pull(session, name, plan, announced)) || {
+        name: name.slice(name.indexOf('/') + 1),
+        bytes: plan.bytes,
+      }
+    )
   if (reference === undefined) return undefined
   const { importFromRegistry } = await import('./registry-images.ts')
   return importFromRegistry(session, { name, reference, mayBeInMesh: plan === 'unknown' })
 }
 
 /** Pulls an image from another site, and returns the exit status. */
-async function pull(session: Session, name: string, plan: Answer<'image.plan'>): Promise<number> {
+async function pull(
+  session: Session,
+  name: string,
+  plan: Answer<'image.plan'>,
+  announced: Announced,
+): Promise<number> {
   const cost = `image ${name} is at site ${plan.site}: downloading it sends ${humanBytes(plan.wireBytes)}`
   if (plan.nowhere > 0) throw new GodwitError({ code: 'CHUNK_MISSING', image: name, chunks: plan.nowhere })
   if (session.has('dryRun') || !asksOperator(session)) session.note(cost)
+  announced(plan.wireBytes)
   if (session.has('dryRun')) return 0
   if (!(await agreed(session, `${cost}. Download it?`))) return 1
   const { job } = await session.get('image.pull', { name })

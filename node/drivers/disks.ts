@@ -48,6 +48,10 @@ export type Disks<Handle = unknown> = {
   stateOf(vm: VmId): DiskState | undefined
   /** Estimates how much of a disk has been written. It also works while the guest runs. */
   readonly usedBytes?: (vm: VmId, slot: number, done: Done<number>) => void
+  /** Records which chunks the guest of a drill reads from its disks, from its next start on. */
+  readonly recordReads?: (vm: VmId) => void
+  /** Ends that recording, and returns for each disk the chunks in the order of their first read. */
+  readonly takeReads?: (vm: VmId) => number[][]
   /** The id of the restore for which the VM's disks were made (protocols/points.ts). */
   originOf(vm: VmId): string | undefined
   /**
@@ -254,6 +258,28 @@ export type StoreAccess = {
    * that other VMs, names, pins, fleets and volumes keep on this host.
    */
   imagesByOwner(isOwn: (vm: VmId) => boolean): ImagesByOwner
+  /** Without it, every image must be complete before a disk is made on it. */
+  readonly incomplete?: Incomplete
+}
+
+/**
+ * The images on which disks may be made although their chunks are still being downloaded. A guest that reads a missing
+ * chunk gets no error: the driver pauses it with the reason `no-data`, and resumes it when the chunk has arrived.
+ */
+export type Incomplete = {
+  has(image: ImageId): boolean
+  /** Has these chunks downloaded before all others, because a guest waits for them. */
+  need(image: ImageId, indexes: readonly number[]): void
+  /** Whether chunks that were passed to `need` have yet to arrive. */
+  isAwaited(image: ImageId): boolean
+  /** Reports the image's chunks as they arrive, until the returned function is called. */
+  watch(image: ImageId, watcher: ChunkWatcher): () => void
+}
+
+export type ChunkWatcher = {
+  stored(index: number): void
+  /** Is called when the image is complete, or not needed any more. */
+  ended(): void
 }
 
 export type ImagesByOwner = { readonly own: readonly ImageId[]; readonly others: readonly ImageId[] }

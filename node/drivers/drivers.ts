@@ -8,7 +8,7 @@
  * it as stopped.
  */
 import type { DiskWork } from '../../protocols/disk-work.ts'
-import { describeFailure } from '../../protocols/errors.ts'
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { inOrder } from '../base/tasks.ts'
@@ -49,6 +49,8 @@ export class Drivers {
   readonly access: GuestPort
   /** Synchronous copies always use the default driver, because a standby has no spec for its copies. */
   readonly pairing: Pairing
+  /** Returns why the disks of a VM cannot be stored as images yet. */
+  whyNotCaptured: (vm: VmId) => Failure | undefined = () => undefined
   readonly #byName: ReadonlyMap<string, Driver>
   readonly #nameIn: NameIn
   readonly #reservedMemoryMiB: number
@@ -179,7 +181,9 @@ export class Drivers {
 
   readonly capture: Capture = (vm, done, moment) => {
     const { capture } = this.of(vm)
+    const failure = this.whyNotCaptured(vm)
     if (capture === undefined) lacking('a capture of disks')(done)
+    else if (failure !== undefined) done(failed(failure))
     else capture(vm, done, moment)
   }
 
@@ -250,6 +254,8 @@ function routedDisks(drivers: Drivers): Disks {
     change: (vm, ...rest) => of(vm).change(vm, ...rest),
     keepChanges: (vm, terms, done) =>
       (of(vm).keepChanges ?? ((_vm, _terms, no) => no(ok(false))))(vm, terms, done),
+    recordReads: (vm) => of(vm).recordReads?.(vm),
+    takeReads: (vm) => of(vm).takeReads?.(vm) ?? [],
     stateOf: (vm) => of(vm).stateOf(vm),
     unknownFolder: (vm) => main.unknownFolder?.(vm),
     pools: () => main.pools?.() ?? [],

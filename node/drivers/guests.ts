@@ -16,10 +16,17 @@ type MachineState = 'running' | 'paused' | 'held'
 export type KeptPause = 'operator' | 'asleep'
 
 /**
- * Why a guest is paused. This peer resumes a `disk-full` guest once the disk has space again. `fenced` means that the
- * guest's lease has ended (pairing.ts).
+ * Why a guest is paused. This peer resumes a `disk-full` guest once the disk has space again, and a `no-data` guest once
+ * the chunks that it reads have been downloaded. `fenced` means that the guest's lease has ended (pairing.ts).
  */
-export type PauseReason = KeptPause | 'disk-full' | 'disk-error' | 'crashed' | 'fenced' | 'watchdog'
+export type PauseReason =
+  | KeptPause
+  | 'disk-full'
+  | 'no-data'
+  | 'disk-error'
+  | 'crashed'
+  | 'fenced'
+  | 'watchdog'
 
 /** A guest that runs or is paused on this host. */
 export type Machine = {

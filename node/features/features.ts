@@ -45,6 +45,11 @@ export const FEATURES = {
       (site.state.advice !== undefined ||
         Object.values(site.state.hosts).filter((host) => !isWitness(host)).length > 1),
   },
+  'early-starts': {
+    load: () => import('./early-starts/feature.ts'),
+    answers: ['early'],
+    isUsed: ({ retention }) => retention.holds.all().length > 0,
+  },
   events: { load: () => import('./monitoring/events/feature.ts'), answers: ['audit', 'events'] },
   failover: {
     load: () => import('./failover/feature.ts'),

@@ -274,12 +274,13 @@ const diskAlarms = (
 
 /**
  * A JSON replacer that removes values that change all the time. `safeAt` changes with each replica, and `why` with each
- * attempt, so only their presence counts. For a lasting fault of a copy, a late replica or a VM that is down, other
+ * attempt, so only their presence counts. The progress of an incomplete VM does not count at all. For a lasting fault of a copy, a late replica or a VM that is down, other
  * sites choose their advice by `cause`, so there the cause counts. Its `image` may be another one at each attempt.
  * A general cause stands for many reasons, so the words of its `why` count too, without their figures.
  */
 function lastingFacts(this: Record<string, unknown>, key: string, value: unknown): unknown {
-  if (key === 'safeAt' || key === 'image') return value !== undefined
+  if (key === 'safeAt' || key === 'image' || key === 'stalled') return value !== undefined
+  if (key === 'doneBytes' || key === 'leftMs') return undefined
   if (key !== 'cause' && key !== 'why') return value
   const { cause, kind, since, state } = this
   const isLasting = since !== undefined || kind === 'late' || state === 'failed' || state === 'stopped'

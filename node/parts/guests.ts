@@ -2,7 +2,7 @@
  * Sets up the components that manage this host's VMs. They run the VMs as the site's group has committed, move them
  * from and to other hosts, and present them to a recovered group that lacks their records.
  */
-import { imagesOf } from '../../protocols/disk-state.ts'
+import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
 import { OWNED_FACTS } from '../../protocols/features.ts'
 import type { Grant } from '../../storage/records.ts'
 import type { Border } from '../api/signers/border.ts'
@@ -11,7 +11,7 @@ import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Cost } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Identity } from '../../storage/records.ts'
-import { Runner } from '../base/routine.ts'
+import { cancellable, type Routine, Runner } from '../base/routine.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import { membershipIn } from '../state/site-fleets.ts'
 import type { Jobs } from '../toolkit/jobs/jobs.ts'
@@ -43,6 +43,7 @@ import { contentOf } from '../../protocols/points.ts'
 import { Points } from '../features/points/host/points.ts'
 import { changesFor, sourcesIn } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import type { VmMarks } from '../vm/vm-marks.ts'
 import { takeoverMark } from '../vm/takeover.ts'
 import type { Pairs } from '../features/failover/pairing/both-roles.ts'
 import { pairsOf } from '../features/failover/setup.ts'
@@ -56,6 +57,8 @@ import { matches } from '../../protocols/rate/schedule.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 import { BackupTurns } from '../features/backups/backup-turns.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
+import { beginEarly } from '../features/early-starts/begin.ts'
+import { startsEarly } from '../vm/record.ts'
 import { userDataOfFleet } from '../state/fleet-vms.ts'
 
 type Dependencies = {
@@ -121,6 +124,8 @@ export class Guests {
     this.unconfirmedGrants = new UnconfirmedGrants(ports.store, this.#evidence())
     const demands = this.#demands()
     this.vms = new Vms(demands, { ...ports, secrets })
+    ports.drivers.whyNotCaptured = (vm) =>
+      images.retention.incomplete.refusal(this.vms.grantOf(vm)?.name ?? vm, this.#imagesUnder(vm))
     this.moves = new Moves({
       ...ports,
       border: deps.border,
@@ -163,6 +168,7 @@ export class Guests {
       spentOn: deps.budgets.spentOn,
       isDamaged: (image) => images.retention.damage.images.has(image),
       use: (...ids) => images.retention.use(...ids),
+      incomplete: images.retention.incomplete,
       reserve: (what, bytes, done) => images.retention.quota.reserve(what, bytes, done),
       discard: (unused) => images.retention.discard(unused),
     })
@@ -201,6 +207,7 @@ export class Guests {
         demands.blocked() !== undefined ||
         this.moves.activeMove(vm) !== undefined ||
         vms.promisedTo(vm) !== undefined ||
+        images.retention.incomplete.markOf(this.#imagesUnder(vm)) !== undefined ||
         this.points.capturer.isCapturing(vm) ||
         this.pairs.host.isWaiting(vm),
       changed: () => demands.changed(),
@@ -307,7 +314,7 @@ export class Guests {
   }
 
   #demands(): Demands {
-    const { agreement, images, mismatch } = this.#deps
+    const { agreement, mismatch } = this.#deps
     const { site } = agreement
     const { peer: self } = this.#identity
     const propose = (name: string, command: SiteCommand): void =>
@@ -335,15 +342,11 @@ export class Guests {
       moveOutcome: (vm, m) => this.moves.outcomeOf(vm, m),
       isAbandoned: (vm, m) => this.moves.isAbandoned(vm, m),
       unmetDependency: (names) => names.find((name) => this.#isUnmet(name)),
-      fetch: (needed, done, progressed) => {
-        let lastBytes = 0
-        const onCost = ({ doneBytes, wireBytes }: Cost): void => {
-          if (doneBytes + wireBytes !== lastBytes) progressed()
-          lastBytes = doneBytes + wireBytes
-        }
-        return images.pull({ images: needed }, onCost, (outcome) =>
-          done(outcome.ok ? ok(undefined) : outcome),
-        )
+      fetch: (...args) => this.#fetch(...args),
+      fetchEarly: (grant, needed, done, progressed) => {
+        const cancelled = new AbortController()
+        this.#runner.run(this.#fetchEarly(grant, needed, progressed, cancelled.signal), done)
+        return { cancel: () => cancelled.abort() }
       },
       blocked: () => mismatch ?? this.unconfirmedGrants.whyCatchingUp(),
       isReplaced: this.#deps.isReplaced,
@@ -354,7 +357,7 @@ export class Guests {
       steer: (...args) => this.#deps.handOver().steer(...args),
       readyCards: (...args) => this.#deps.handOver().ready(...args),
       protectionOf: (vm) => ({
-        ...this.points.marksOf(vm),
+        ...this.#pointMarksOf(vm),
         ...this.backupTurns.marksOf(vm),
         ...deviceMark(vm, this.vms, this.#ports.drivers),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
@@ -381,6 +384,38 @@ export class Guests {
         this.#deps.changed()
       },
     }
+  }
+
+  #fetch(needed: DiskState, done: Done<void>, progressed: () => void): { cancel(): void } {
+    let lastBytes = 0
+    const onCost = ({ doneBytes, wireBytes }: Cost): void => {
+      if (doneBytes + wireBytes !== lastBytes) progressed()
+      lastBytes = doneBytes + wireBytes
+    }
+    return this.#deps.images.pull({ images: needed }, onCost, (outcome) =>
+      done(outcome.ok ? ok(undefined) : outcome),
+    )
+  }
+
+  *#fetchEarly(grant: Grant, needed: DiskState, progressed: () => void, signal: AbortSignal): Routine {
+    const { images, rpc } = this.#deps
+    const { downloads, retention } = images
+    yield* beginEarly({ ports: this.#ports, rpc, retention, download: downloads.download }, grant, [], signal)
+    const rest = needed.filter(({ image }) => !retention.incomplete.has(image))
+    yield* cancellable<void>(signal, (done) => this.#fetch(rest, done, progressed))
+  }
+
+  /** Returns the images on which the VM's disks are based, or on which its early start is about to make them. */
+  #imagesUnder(vm: VmId): readonly ImageId[] {
+    const grant = this.vms.grantOf(vm)
+    if (grant !== undefined && startsEarly(grant)) return imagesOf(grant.disks)
+    return this.#ports.drivers.disks.neededImages(vm)
+  }
+
+  /** Returns the VM's protection by recovery points. An incomplete VM has none, which is no fault of its replicas. */
+  #pointMarksOf(vm: VmId): VmMarks {
+    const incomplete = this.#deps.images.retention.incomplete.markOf(this.#imagesUnder(vm))
+    return incomplete === undefined ? this.points.marksOf(vm) : { incomplete }
   }
 
   /**

@@ -39,6 +39,8 @@ type Dependencies = {
   readonly traffic: Pick<SiteTraffic, 'addOutside'>
   /** Returns the peers that a request can reach, if necessary after a dial. */
   readonly reached: () => PeerId[]
+  /** Called when the reported state of a VM has changed. */
+  readonly changed: () => void
   /**
    * Returns the component that manages this host's VMs, whose references keep images here. It is a getter because that
    * component fetches images, and so is created later.
@@ -129,7 +131,8 @@ export class Images {
         mayRead: (peer, image) =>
           image === undefined
             ? readsAll(deps.context(), peer)
-            : mayFetch(deps.context(), peer, image, (isWanted) => deps.guests().imagesOfVms(isWanted)),
+            : this.retention.holds.has(peer, image) ||
+              mayFetch(deps.context(), peer, image, (isWanted) => deps.guests().imagesOfVms(isWanted)),
         neighbours: () => neighboursOf(site, neighbours()),
       },
       () => transport.connected().toSorted((a, b) => Number(isNear(b)) - Number(isNear(a))),
@@ -137,7 +140,14 @@ export class Images {
       budgets,
     )
     this.retention = new Retention(
-      { ...ports, counts, disks: ports.drivers.disks, downloads: this.downloads, reached: deps.reached },
+      {
+        ...ports,
+        counts,
+        disks: ports.drivers.disks,
+        downloads: this.downloads,
+        reached: deps.reached,
+        changed: deps.changed,
+      },
       config.quota,
       rpc,
       () => {
@@ -169,11 +179,13 @@ export class Images {
 
   start(): void {
     this.retention.start()
+    this.retention.incomplete.start()
     this.#listing?.start()
     this.publications.start()
   }
 
   stop(): void {
+    this.retention.incomplete.stop()
     this.#listing?.stop()
     this.publications.stop()
     this.downloads.stop()

@@ -11,6 +11,7 @@ import { type Done, must, refuse } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
 import { attempt, type Routine, waitFor } from '../base/routine.ts'
 import { areDisksOf, areOutOfReach, type DiskMatch, DISKS_LOST, grownTo } from '../vm/disk-state.ts'
+import { startsEarly } from '../vm/record.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { KeptCopyDetails } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -79,8 +80,12 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
 
   *fetch(local, ports) {
     const renewal = ports.renewalOf(local)
+    const { grant, vm } = local
+    const images = renewal?.disks ?? grantedImages(local, ports)
     const fetched = yield* attempt(
-      fetchImages(local.vm, renewal?.disks ?? grantedImages(local, ports), ports),
+      grant !== undefined && startsEarly(grant) && renewal === undefined
+        ? ports.steps.wait(vm, 'images.fetch', (...ends) => ports.deps.fetchEarly(grant, images, ...ends))
+        : fetchImages(vm, images, ports),
     )
     if (renewal === undefined) local.hasImages = fetched.ok
     else if (fetched.ok) local.fetchedRenewal = renewal.id
@@ -181,6 +186,7 @@ function* start(local: LocalVm, ports: ActionPorts): Routine {
   if (local.unfetched !== undefined) local.unfetched.isStartTried = true
   yield* ports.steps.wait<void>(vm, 'start.check', (done) => ports.drivers.checkStart(grant, done))
   yield* changeDisks(grant, ports)
+  if (grant.origin?.isDrill === true) ports.disks.recordReads?.(vm)
   const config = yield* prepareMachine(ports, { ...grant, disks: sourcesOf(grant) })
   // A log entry that was applied in the meantime may have ended this host's grant to run the VM.
   const { kind, why } = ports.plan(local)

@@ -92,6 +92,7 @@ const PAUSED: { readonly [R in PauseReason]: string } = {
   operator: 'paused by an operator',
   asleep: 'it has suspended itself',
   'disk-full': 'disk full',
+  'no-data': 'waiting for data',
   'disk-error': 'disk error',
   crashed: 'its operating system crashed',
   watchdog: 'its watchdog has fired',

@@ -76,6 +76,13 @@ export type Dependencies = {
   /** Returns the first of these VMs that is not seen running. */
   unmetDependency(names: readonly string[]): string | undefined
   fetch(images: DiskState, done: Done<void>, progressed: () => void): { cancel(): void } | void
+  /** Like `fetch`, but ends once the guest can start, while the VM's disks are still being downloaded. */
+  fetchEarly(
+    grant: Grant,
+    images: DiskState,
+    done: Done<void>,
+    progressed: () => void,
+  ): { cancel(): void } | void
   /** Returns how well the VM's recovery points protect it, for the VM's view. */
   protectionOf(vm: VmId): VmMarks
   /** Whether this host holds a recovery point of the VM. */

@@ -27,6 +27,7 @@ import { BALANCE_QUESTIONS } from './operations/balance.ts'
 import { LOST_SITE_QUESTIONS } from './operations/lost-site.ts'
 import { SITE_QUESTIONS } from './operations/sites.ts'
 import { ROLLOUT_QUESTIONS } from './operations/rollouts.ts'
+import { EARLY_QUESTIONS } from './operations/early-starts.ts'
 import { FAILOVER_QUESTIONS } from './operations/failover.ts'
 import { REPLICA_QUESTIONS } from './operations/replicas.ts'
 import { BACKUP_QUESTIONS } from './operations/backups.ts'
@@ -100,6 +101,7 @@ export const PEER_QUESTIONS = {
   ...REPLICA_QUESTIONS,
   ...SECRET_QUESTIONS,
   ...QUEUE_QUESTIONS,
+  ...EARLY_QUESTIONS,
   ...FAILOVER_QUESTIONS,
   ...LOST_SITE_QUESTIONS,
   ...SPARE_QUESTIONS,

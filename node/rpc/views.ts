@@ -319,6 +319,15 @@ export const vmView = z.object({
     .object({ kind: z.enum(['late', 'paused']), why: z.string(), cause: causeView.optional() })
     .optional()
     .describe('late: a replica is older than its rpo; paused: no recovery points are made'),
+  incomplete: z
+    .object({
+      doneBytes: z.number(),
+      totalBytes: z.number(),
+      leftMs: z.number().optional(),
+      stalled: z.string().optional().describe('why nothing arrives'),
+    })
+    .optional()
+    .describe('it has started early, and has no protection until all data of its disks has arrived'),
   takeover: z
     .object({ from: z.string(), how: z.enum(TAKEOVER_KINDS), at: z.string(), stateAt: z.string() })
     .optional()

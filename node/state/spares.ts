@@ -7,7 +7,7 @@
  * A host that joins a site without hosts on a plain token has such a record too, from `joined` on. It takes over the
  * site's log, and no VM.
  */
-import { WAYS_BACK } from '../../protocols/features.ts'
+import { EARLY_STARTS, WAYS_BACK } from '../../protocols/features.ts'
 import { peerId, ulid, vmId } from '../../protocols/ids.ts'
 import { FLEET_COUNT_MAX, FLEETS_MAX, LABELS_MAX, SITE_VMS_MAX, SPARES_MAX } from '../../protocols/limits.ts'
 import {
@@ -35,6 +35,8 @@ export const spareFields = {
    * their replicas as new VMs.
    */
   forks: since(WAYS_BACK, optional(list(vmId, SITE_VMS_MAX))),
+  /** Whether the VMs start while their disks are still being downloaded. */
+  early: since(EARLY_STARTS, optional(boolean)),
 }
 
 /**

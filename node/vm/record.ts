@@ -18,4 +18,8 @@ export const newGrant = (vm: VmId, placed: Placed): Grant => ({
   ...(placed.origin && { origin: placed.origin }),
 })
 
+/** Whether the VM's guest is to start before its disks have arrived. Disks from a recovery point have their own order. */
+export const startsEarly = ({ early, made, origin }: Grant): boolean =>
+  made !== true && (origin === undefined ? early : origin.early) === true
+
 export const isSameRecord = (a: VmRecord, b: VmRecord): boolean => isDeepStrictEqual(recordOf(a), recordOf(b))

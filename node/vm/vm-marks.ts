@@ -28,10 +28,19 @@ type TakeoverMark = {
   readonly stateAt: string
 }
 
+/** How much of the disks of a VM that has started early is on its host. `stalled` says why nothing arrives. */
+export type IncompleteMark = {
+  readonly doneBytes: number
+  readonly totalBytes: number
+  readonly leftMs?: number | undefined
+  readonly stalled?: string | undefined
+}
+
 export type VmMarks = {
   /** The cause of the VM's `why`. */
   readonly cause?: Cause | undefined
   readonly takeover?: TakeoverMark | undefined
+  readonly incomplete?: IncompleteMark | undefined
   readonly copy?: CopyMark | undefined
   readonly health?: HealthMark | undefined
   readonly lacksDisks?: { readonly hasPoint: boolean } | undefined
@@ -62,6 +71,7 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(vm?.cause && { cause: vm.cause }),
     ...(slow && { slow }),
     ...(vm?.lacksDisks && { lacksDisks: vm.lacksDisks }),
+    ...(vm?.incomplete && { incomplete: withoutUnset(vm.incomplete) }),
     ...(deviceFault && { deviceFault }),
     ...(asRoot && { asRoot }),
     ...(runsWith && { runsWith }),

@@ -279,6 +279,15 @@ const vmMarks = {
   ),
   /** Set if a replica of the VM is late, or no recovery points are being made. */
   unprotected: optional(record({ kind: known('late', 'paused'), why: clipped(UNPROTECTED_WHY_MAX), cause })),
+  /** Set while the disks of a VM that has started early are being downloaded. `stalled` says why nothing arrives. */
+  incomplete: optional(
+    record({
+      doneBytes: counter,
+      totalBytes: counter,
+      leftMs: optional(counter),
+      stalled: optional(clipped(UNPROTECTED_WHY_MAX)),
+    }),
+  ),
   /** Set if the VM was recently taken over from a lost host. The times are in ISO 8601. */
   takeover: optional(
     record({ from: text(128, 0), how: known(...TAKEOVER_KINDS), at: text(32), stateAt: text(32) }),

@@ -82,7 +82,7 @@ export function creation(supply: Supply, site: string, name: string): string {
   const { dice } = supply
   const spec = drawSpec({ dice, name, site, volume: () => someVolume(supply, site) })
   if (dice.chance(0.2)) return `apply --yes ${piped({ vm: name, site, ...spec })}`
-  return `vm create --site ${site} --yes ${piped({ name, ...spec })}`
+  return `vm create --site ${site} --yes ${!isContainer(spec) && dice.chance(0.4) ? '--early' : ''} ${piped({ name, ...spec })}`
 }
 
 export function revision(
@@ -226,7 +226,7 @@ export const ON_A_VM: readonly Row[] = [
 
 /** The commands for a VM whose host has been unreachable for a while. */
 export const ON_A_LOST_VM: readonly Row[] = [
-  [5, (d) => `vm failover ${d.vm.address} --force --yes`],
+  [5, (d) => `vm failover ${d.vm.address} --force --yes ${maybe(d, '--early', 0.5)}`],
   [1, (d) => `vm failover --host ${d.vm.host.terms.name} --force --yes`],
   [2, (d) => `vm delete ${d.vm.address} ${maybe(d, '--force', 0.7)} --yes`],
   [2, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],
@@ -235,7 +235,7 @@ export const ON_A_LOST_VM: readonly Row[] = [
     4,
     (d) =>
       d.shops.cluster.hostsOf(d.vm.site).every((host) => d.shops.away.has(host)) &&
-      `site recover ${d.vm.site} --to ${d.at.terms.site} --force --yes ${maybe(d, '--recover-mesh')}`,
+      `site recover ${d.vm.site} --to ${d.at.terms.site} --force --yes ${maybe(d, '--recover-mesh')} ${maybe(d, '--early', 0.5)}`,
   ],
 ]
 

@@ -33,6 +33,9 @@ export const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
   'It is for a driver program, which is a real process.': ['spec.settings'],
 }
 
+/** The moment at which a guest that has started early is paused for data. */
+export const STARVED = 'guest waits for data'
+
 export class Coverage {
   /** The operations, spec keys and moments of a disk merge that this run has covered. */
   readonly reached = new Set<string>()
@@ -59,7 +62,12 @@ export function subjects(): string[] {
   const operations = Object.entries(OPERATIONS).flatMap(([method, { changes }]) => (changes ? method : []))
   const keys = keysOf(storedSpec.toJSONSchema({ unrepresentable: 'any' }) as Schema, 'spec')
   // The spec keys under `removedDisks` are left out, because they are the same as the keys of any disk.
-  return [...operations, ...keys.filter((key) => !key.startsWith('spec.removedDisks.')), ...MERGE_MOMENTS]
+  return [
+    ...operations,
+    ...keys.filter((key) => !key.startsWith('spec.removedDisks.')),
+    ...MERGE_MOMENTS,
+    STARVED,
+  ]
 }
 
 export const leftOut = (reached: ReadonlySet<string>): string[] =>

@@ -226,7 +226,11 @@ async function plugSpare(chain: Chain, dead: SimHost): Promise<boolean> {
   const office = officeOf(chain)
   await terminals.sleep(CALM_MS)
   await endDrains(chain)
-  const { code, out } = await chain.type(office, `token create --replaces ${dead.terms.name} --force`)
+  const early = shops.world.seed % 3 === 0 ? '--early' : ''
+  const { code, out } = await chain.type(
+    office,
+    `token create --replaces ${dead.terms.name} --force ${early}`,
+  )
   if (code !== 0) return false
   const box = shops.unbox(dead)
   shops.world.record(`${box.terms.name} is its spare`)

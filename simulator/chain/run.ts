@@ -7,6 +7,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { must } from '../../protocols/outcome.ts'
+import { STARVED } from './coverage.ts'
 import { mergeMomentsOf } from '../merge-moments.ts'
 import { stackOf, Violation } from '../scenario.ts'
 import { SIGNING_KEY } from '../upgrades.ts'
@@ -93,7 +94,11 @@ export async function runChain(
     atMs: Math.round(world.nowMs),
     cpuMs: Math.round(cpuMs() - before),
     counts: { commands, succeeded, faults, writes: chain.data.writes, merges },
-    reached: [...chain.coverage.reached, ...mergeMomentsOf(hosts)],
+    reached: [
+      ...chain.coverage.reached,
+      ...mergeMomentsOf(hosts),
+      ...(hosts.some(({ hypervisor }) => hypervisor.host.starved > 0) ? [STARVED] : []),
+    ],
     script: ok ? [] : week,
     trace: isTraced ? world.trace.filter((line) => !line.includes(' net ')) : [],
   }

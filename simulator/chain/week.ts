@@ -54,6 +54,9 @@ const THEFTS: Readonly<Record<number, string>> = {
 }
 const THEFTS_CYCLE = 20
 
+/** The time within which a command with `--early` has started its guest, if it does. */
+const EARLY_MS = 5_000
+
 export class Week {
   readonly #chain: Chain
   readonly #dice: Random
@@ -321,7 +324,23 @@ export class Week {
 
   async #type(at: SimHost, line: string): Promise<void> {
     this.#typed++
+    if (line.includes('--early') && this.#endMs < Infinity) void this.#interruptEarlyStart()
     await Promise.race([this.#chain.type(at, line), this.#chain.terminals.sleep(PATIENCE_MS)])
+  }
+
+  /** Strikes a host on which a guest waits for data. These images are so small that chance would seldom hit that moment. */
+  async #interruptEarlyStart(): Promise<void> {
+    const { shops, terminals } = this.#chain
+    for (let leftMs = EARLY_MS; leftMs > 0; leftMs -= 10) {
+      const guest = shops.guests().find(({ host, life }) => life.waiting && !shops.away.has(host))
+      if (guest !== undefined)
+        return void this.#strikeLater(
+          0,
+          guest.host,
+          this.#dice.pick(['line-down', 'cable', 'power-cut', 'kill']),
+        )
+      await terminals.sleep(10)
+    }
   }
 
   /**

@@ -33,7 +33,7 @@ type Served = {
   readonly bytes: number
   /** Passes bytes to the client, in order. */
   readonly send: (bytes: Uint8Array) => void
-  /** Handles a READ. Each read must be answered with `readReply`, in any order. */
+  /** Handles a READ. Each read must be answered with `readReply` or `errorReply`, in any order. */
   readonly read: (request: ReadRequest) => void
 }
 
@@ -86,6 +86,12 @@ function* options({ at, bytes, send }: Served): Parser<void> {
 function optionReply(option: number, kind: number, data = Buffer.alloc(0)): Buffer {
   return Buffer.concat([u64(OPTION_REPLY_MAGIC), u32(option), u32(kind), u32(data.length), data])
 }
+
+const EIO = 5
+
+/** Returns the reply to a READ that has failed. No data follows it. */
+export const errorReply = (cookie: bigint): Buffer =>
+  Buffer.concat([u32(SIMPLE_REPLY_MAGIC), u32(EIO), u64(cookie)])
 
 /** Returns the header that precedes the data of a successful READ. */
 export function readReply(cookie: bigint): Buffer {

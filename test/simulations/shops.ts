@@ -7,7 +7,7 @@ import { findToken } from '../../protocols/join/pasted-token.ts'
 import { decodeToken, type Token } from '../../protocols/join/token.ts'
 import { must, type Outcome } from '../../protocols/outcome.ts'
 import { Cluster } from '../../simulator/cluster.ts'
-import { simGuestImage } from '../../simulator/guest.ts'
+import { type SimGuestImage, simGuestImage } from '../../simulator/guest.ts'
 import type { SimHost } from '../../simulator/host.ts'
 import { realKeys } from '../../simulator/peer-keys.ts'
 import { Terminals } from '../../simulator/terminals.ts'
@@ -27,6 +27,8 @@ vm:
 update: { bake: 0s }
 `
 
+type More = { readonly images?: ReadonlyMap<string, SimGuestImage>; readonly sites?: readonly string[] }
+
 export class Shops {
   readonly world = new World(1)
   readonly cwd = mkdtempSync(join(tmpdir(), 'godwit-spares-'))
@@ -34,15 +36,17 @@ export class Shops {
   readonly cluster: Cluster
   readonly #t: ExecutionContext
 
-  constructor(t: ExecutionContext, shopHosts: number, offices = 1) {
+  constructor(t: ExecutionContext, shopHosts: number, offices = 1, more: More = {}) {
     this.#t = t
     t.teardown(() => rmSync(this.cwd, { recursive: true }))
     const images = new Map([
       ['/base', simGuestImage({ bytes: 64 * 4_096, chunkBytes: 4_096, seed: 1, dataChunks: 8 })],
+      ...(more.images ?? []),
     ])
     const sites = [
       { name: 'office', peers: offices },
       { name: 'shop', peers: shopHosts },
+      ...(more.sites ?? []).map((name) => ({ name, peers: 1 })),
     ]
     this.cluster = new Cluster(this.world, { sites, memoryMiB: 4_096, images, keysOf: realKeys })
     for (const host of this.cluster.hosts) host.abilities = ABILITIES
@@ -112,9 +116,9 @@ export class Shops {
     return must(findToken(await this.type(`token create ${flags}`, 0, at)))
   }
 
-  async ordersSpare({ terms }: SimHost): Promise<{ token: Token; said: string }> {
+  async ordersSpare({ terms }: SimHost, flags = ''): Promise<{ token: Token; said: string }> {
     await this.terminals.sleep(60_000)
-    const said = await this.type(`token create --replaces shop/${terms.name} --force`)
+    const said = await this.type(`token create --replaces shop/${terms.name} --force${flags}`)
     return { token: must(decodeToken(said.split('\n')[0] ?? '')), said }
   }
 }

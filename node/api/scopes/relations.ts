@@ -10,7 +10,7 @@ import { isLimited } from '../../state/site-rights.ts'
 import { isWriterOf } from '../../toolkit/closed-guests.ts'
 import { invitationOf, isInvited } from '../../toolkit/invitations.ts'
 import { meansPeer } from '../../toolkit/lookup.ts'
-import { isOffered, isRelated, mayReadVm } from '../../toolkit/relations.ts'
+import { isOffered, isRelated, mayFetch, mayReadVm } from '../../toolkit/relations.ts'
 import { type Check, deny } from './request.ts'
 import type { Context } from '../../features/context.ts'
 
@@ -66,6 +66,10 @@ export const reader: Relation<Params<'point.read'>> = (context, { id, name }, fr
 
 export const offered: Relation<Params<'point.prove'>> = (context, { images }, from) =>
   images.every((image) => isOffered(context, from, image))
+
+/** Lets a peer that may download images have them kept until it has them. */
+export const fetcher: Relation<Params<'early.hold'>> = (context, { host, images }, from) =>
+  host === from && images.every((image) => mayFetch(context, from, image, () => []))
 
 export const givenUp: Relation<{ site: string }> = ({ agreement: { mesh } }, { site }, from) =>
   [site, mesh.state.sites[site]?.givenUp?.to].includes(mesh.state.peers[from]?.site)

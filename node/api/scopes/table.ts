@@ -274,7 +274,7 @@ export const RULES: readonly Rule[] = [
 
   // The remaining rules are for requests that peers send to each other.
   everyPeer(['raft.read', 'raft.electable', 'raft.kept', 'digests.read', 'digests.fresh'], []),
-  everyPeer(['vm.find', 'vm.page'], []),
+  everyPeer(['vm.find', 'vm.page', 'early.awaited'], []),
   trying(
     ['move.check', 'move.check-host', 'move.cost', 'secrets.check', 'image.vouch', 'failover.check'],
     [],
@@ -299,6 +299,8 @@ export const RULES: readonly Rule[] = [
   ofData(['point.delete'], [relation.readVm], { free: relation.followed, signed: SIGNED['point.delete'] }),
   ofData(['point.prove'], [mesh.thisSite, relation.notViewer], { free: relation.offered, ...UNSIGNED }),
   ofData(['point.follow'], [mesh.thisSite], { free: relation.formerHost }),
+  ofData(['early.hold'], [mesh.thisSite, relation.notViewer], { free: relation.fetcher, ...UNSIGNED }),
+  ofData(['early.keep-reads'], [relation.readVm], UNSIGNED),
   ofData(['backup.capture'], [relation.readVm], { free: relation.writer }),
   // `kept.delete` is sent only by the VM's home site.
   ofData(['kept.delete'], [], { signed: SIGNED['kept.delete'] }),

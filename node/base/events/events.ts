@@ -203,6 +203,14 @@ export const EVENTS = {
     ({ from, name, point }) =>
       `${name} was taken from ${from} by force, which is unsafe, and goes on from point ${point}`,
   ),
+  'vm-not-early': ofFailover<{ why: string }>(
+    'warn',
+    ({ name, why }) => `${name} starts only when its disks have arrived, because ${why}`,
+  ),
+  'vm-complete': ofFailover(
+    'info',
+    ({ name }) => `a disk of ${name} has arrived whole after its early start`,
+  ),
   'vm-armed': ofFailover<Paired>(
     'info',
     ({ name, standby }) => `${name} is armed: ${standby} takes it over if its host is lost`,

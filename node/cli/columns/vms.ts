@@ -3,6 +3,7 @@ import type { LeftBehind } from '../../vm/imports/foreign-vm.ts'
 import type { MoveForecast, Range, VmView } from '../../rpc/views.ts'
 import type { GuestAddresses } from '../../drivers/guest-access/addresses.ts'
 import { describeCopy } from '../../vm/copy-advice.ts'
+import { describeIncomplete } from '../../vm/incomplete.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from '../output/human.ts'
@@ -41,7 +42,12 @@ const vm = view<VmView>(fullName, [
     narrow: 2,
   },
   { ...seen, narrow: 5 },
-  { key: 'why', value: (v) => v.why || (v.health?.why ?? '') },
+  {
+    key: 'why',
+    value: (v) =>
+      [v.why, v.incomplete && describeIncomplete(v.incomplete)].filter(Boolean).join('; ') ||
+      (v.health?.why ?? ''),
+  },
   { key: 'id', wide: true, value: (v) => v.id },
   { key: 'epoch', wide: true, value: (v) => v.epoch },
   { key: 'job', wide: true, value: (v) => v.job },

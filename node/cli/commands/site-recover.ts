@@ -15,6 +15,7 @@ import { exitOf, follow } from '../waits/job.ts'
 import { Wait } from '../waits/wait.ts'
 import type { Session } from '../session.ts'
 import { localTime } from '../input/times.ts'
+import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import { showStarted } from './job.ts'
 import { bridgesOf, MAP_BRIDGE } from './vm-move.ts'
 import { DETACH } from './vm-restore.ts'
@@ -49,6 +50,7 @@ export const SITE_RECOVER_COMMAND: Command = {
       flags: '--drill',
       summary: 'start copies without a network, check them, and delete them; the site may be up',
     },
+    EARLY,
     MAP_BRIDGE,
     DRY_RUN,
     YES_AT_TERMINAL,
@@ -71,6 +73,7 @@ async function recover(session: Session): Promise<number> {
     session.text('to') ?? usage('say where the VMs are to run', `godwit site recover ${name} --to SITE`)
   if (drill && force) usage('--drill takes nothing from the site, so it goes without --force')
   if (drill && session.has('recoverMesh')) usage('--drill changes nothing, so it goes without --recover-mesh')
+  if (drill && session.has('early')) usage('--drill tests whole disks, so it goes without --early')
   const order = { name, to, drill, bridges: bridgesOf(session) }
   const plan = await planOnceLost(session, order)
   // An operator's answer to the question counts as the flag.
@@ -78,6 +81,11 @@ async function recover(session: Session): Promise<number> {
     plan.first !== '' && (session.has('recoverMesh') || (plan.mesh !== undefined && asksOperator(session)))
   const mesh = recoversMesh ? plan.mesh : undefined
   const notes = [...caveats(plan, drill), ...(mesh ? meshLines(plan, mesh) : [])]
+  if (!drill)
+    hintAtEarly(
+      session,
+      plan.vms.map(({ remoteBytes }) => remoteBytes),
+    )
   if (session.has('dryRun')) {
     await session.showItem('recovery-step', plan.vms)
     for (const line of notes) session.note(line)
@@ -110,7 +118,7 @@ async function recover(session: Session): Promise<number> {
       return RULES.PEER_UNREACHABLE.exit
     }
   }
-  const started = await session.get('site.recover', { ...order, force })
+  const started = await session.get('site.recover', { ...order, force, ...earlyOf(session) })
   if (session.has('detach')) return showStarted(session, started)
   let last: JobView | undefined
   try {

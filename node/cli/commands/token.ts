@@ -6,6 +6,7 @@ import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import { agreed, DRY_RUN, YES_AT_TERMINAL } from '../input/confirmation.ts'
+import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 
@@ -55,6 +56,7 @@ export const TOKEN_COMMANDS: readonly Command[] = [
         complete: 'peer',
       },
       { flags: '--force', summary: 'with --replaces: you know that the host is off, or reaches no client' },
+      { ...EARLY, summary: 'with --replaces: the VMs start while the spare still downloads their disks' },
       { ...DRY_RUN, summary: 'with --replaces: only say what would be lost' },
       YES_AT_TERMINAL,
       ...SCOPE_FLAGS,
@@ -131,6 +133,7 @@ function checkCompanions(session: Session): void {
     ['to', 'sites'],
     ['sites', 'to'],
     ['force', 'replaces'],
+    ['early', 'replaces'],
     ['dryRun', 'replaces'],
   ] as const)
     if (given(flag) && !given(needed)) usage(`--${flagOf(flag)} needs --${needed}`)
@@ -167,16 +170,28 @@ async function createForPeer(session: Session): Promise<number> {
 async function createForSpare(session: Session, name: string, expiryMs: number): Promise<number> {
   const { explainSpare } = await import('../boxes/spare-losses.ts')
   const timeoutMs = session.timeoutOr(SPARE_MS)
-  const plan = await session.ask('token.create-spare', { name, expiryMs, dryRun: true }, timeoutMs)
+  const plan = await session.ask(
+    'token.create-spare',
+    { name, expiryMs, dryRun: true, ...earlyOf(session) },
+    timeoutMs,
+  )
   const place = `${plan.value.site}/${plan.value.host}`
   for (const line of explainSpare(plan.value)) session.note(line)
+  hintAtEarly(
+    session,
+    plan.value.vms.map(({ remoteBytes }) => remoteBytes),
+  )
   if (session.has('dryRun')) {
     if (!session.isText) await session.show('token-created', plan)
     return 0
   }
   const force = session.has('force')
   if (force && !(await agreed(session, `Make a token for a spare that replaces ${place}?`))) return 1
-  const answered = await session.ask('token.create-spare', { name, expiryMs, force }, timeoutMs)
+  const answered = await session.ask(
+    'token.create-spare',
+    { name, expiryMs, force, ...earlyOf(session) },
+    timeoutMs,
+  )
   const { expiresAt, id } = answered.value
   return print(session, answered, [
     `token ${id} admits a spare in place of ${place} until ${expiresAt}${plan.value.isRemoved ? '' : `, unless ${place} answers before`}`,

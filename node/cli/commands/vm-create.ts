@@ -1,6 +1,6 @@
 /** `vm create`: makes a spec from a file or from flags, sends it, and waits until the VM runs. */
 import { GodwitError } from '../../../protocols/errors.ts'
-import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { FRAME_SHARE, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
@@ -39,6 +39,7 @@ import { SETTING_FLAG, settingsOf } from './setting-flag.ts'
 import { isOfProgram, QEMU } from '../../vm/runtimes.ts'
 import { ANSWER_MS } from '../waits/wait.ts'
 import { typedKeys, withKeys } from './ssh-key-flag.ts'
+import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import { withIsoImages } from '../iso-files.ts'
 
 /** How long the command waits for the host to report the addresses of forwarded ports. */
@@ -136,6 +137,7 @@ export const vmCreate: Command = {
     FAILOVER_FLAG,
     { flags: '--no-autostart', summary: 'leave it off after a reboot of its host' },
     { flags: '--no-start', summary: 'create it without starting it' },
+    EARLY,
     { ...YES, summary: 'download an image that only another site has without a question' },
     ...QUEUE_FLAGS,
     DRY_RUN,
@@ -201,14 +203,20 @@ export async function create(
     host: session.text('host'),
     site: session.text('site'),
     extendsRule,
+    ...earlyOf(session),
   }
   const queued = await enqueueCreation(session, spec, order)
   if (queued !== undefined) return queued
   if (!(await agreesToDownloads(session, { ...order, spec }))) return 1
-  const answered = await withImages(session, spec, (wanted, awaited) => {
-    begun = session.io.nowMs()
-    return session.ask('vm.create', { spec: wanted, ...order, awaited }, ANSWER_MS)
-  })
+  const answered = await withImages(
+    session,
+    spec,
+    (wanted, awaited) => {
+      begun = session.io.nowMs()
+      return session.ask('vm.create', { spec: wanted, ...order, awaited }, ANSWER_MS)
+    },
+    (wireBytes) => hintAtDownloads(session, spec, [{ dataBytes: wireBytes / FRAME_SHARE }]),
+  )
   if (typeof answered === 'number') return answered
   const { choice, host, name, site } = answered.value
   const inSite = (text: string): string => (site === undefined ? text : `${site}/${text}`)
@@ -217,6 +225,7 @@ export async function create(
   session.warn(answered.value.warnings)
   if (!session.has('quiet')) session.warn(cautions)
   for (const line of downloadsOf(answered.value)) session.note(line)
+  if (dryRun || !asksOperator(session)) hintAtDownloads(session, spec, answered.value.downloads)
   if (answered.value.wakes) session.note(`${inSite(host)} would be woken`)
   if (dryRun) session.note(`${name} would be placed on ${inSite(host)}`)
   else if (startIt && !session.has('detach')) {
@@ -283,13 +292,26 @@ const downloadsOf = ({ downloads = [], site }: Answer<'vm.create'>): string[] =>
  * Asks the operator whether another site may download the images of the new VM, and returns whether to go on. The host
  * at that site fetches the images once it has the VM.
  */
-async function agreesToDownloads(session: Session, order: object): Promise<boolean> {
-  if (!asksOperator(session) || session.has('dryRun') || !(await mayBeAway(session))) return true
+async function agreesToDownloads(session: Session, order: { spec: object }): Promise<boolean> {
+  if (!asksOperator(session) || session.has('dryRun')) return true
+  if (!session.has('early') && !(await mayBeAway(session))) return true
   // An error of this dry run is ignored, because the real request reports the same refusal.
-  const lines = await session
-    .get('vm.create', { ...order, dryRun: true }, ANSWER_MS)
-    .then(downloadsOf, () => [])
-  return lines.length === 0 || agreed(session, `${lines.join('; ')}. Create the VM?`)
+  const planned = await session.get('vm.create', { ...order, dryRun: true }, ANSWER_MS).catch(() => undefined)
+  if (!planned?.downloads?.length) return true
+  hintAtDownloads(session, order.spec, planned.downloads)
+  return agreed(session, `${downloadsOf(planned).join('; ')}. Create the VM?`)
+}
+
+function hintAtDownloads(
+  session: Session,
+  { runtime = QEMU }: Partial<NewSpec>,
+  downloads: readonly { readonly dataBytes: number }[] = [],
+): void {
+  if (runtime === QEMU)
+    hintAtEarly(
+      session,
+      downloads.map(({ dataBytes }) => dataBytes),
+    )
 }
 
 /** Flags that a spec file replaces. */

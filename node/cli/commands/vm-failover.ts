@@ -11,6 +11,7 @@ import type { Session } from '../session.ts'
 import { localTime } from '../input/times.ts'
 import { VM } from './arguments.ts'
 import { runJob } from './job.ts'
+import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH } from './vm-restore.ts'
 
 const VMS = { ...VM, optional: true, several: 'in turn' } as const
@@ -39,6 +40,7 @@ export const FAILOVER_COMMAND: Command = {
       complete: 'target',
     },
     ...CHOICE_OPTIONS,
+    EARLY,
     DRY_RUN,
     YES_AT_TERMINAL,
     DETACH,
@@ -46,6 +48,7 @@ export const FAILOVER_COMMAND: Command = {
   examples: [
     ['vm failover web --dry-run', 'how much would be lost'],
     ['vm failover web --force', 'on another host of its site, after a question'],
+    ['vm failover web --force --early', 'start it before its disks have arrived from another site'],
     ['vm failover --host heron --force', 'all VMs of heron'],
   ],
   timeout: '2h',
@@ -103,6 +106,10 @@ const planned = (session: Session, name: string): Promise<FailoverPlan> =>
 
 function explain(session: Session, plans: readonly FailoverPlan[]): void {
   for (const line of new Set(plans.flatMap(explained))) session.note(line)
+  hintAtEarly(
+    session,
+    plans.map(({ remoteBytes }) => remoteBytes),
+  )
 }
 
 async function isAgreed(session: Session, plans: readonly FailoverPlan[]): Promise<boolean> {
@@ -119,7 +126,12 @@ async function bringBack(session: Session, name: string, plan: FailoverPlan): Pr
     return 0
   }
   const agreedOn = { point: plan.point.id, to: plan.toId, ...(plan.mode === 'fork' && { as: plan.as }) }
-  return runJob(session, 'vm.failover', { name, ...agreedOn, force: session.has('force') })
+  return runJob(session, 'vm.failover', {
+    name,
+    ...agreedOn,
+    force: session.has('force'),
+    ...earlyOf(session),
+  })
 }
 
 function explained({

@@ -2,6 +2,7 @@
 import { failureOf } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { isInSync } from '../../vm/copy-advice.ts'
+import { describeIncomplete } from '../../vm/incomplete.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { isHostSilent } from '../../vm/vm-marks.ts'
@@ -36,6 +37,11 @@ const GOALS: Readonly<Record<string, Goal>> = {
     lacks: ({ spec }, name) =>
       spec.health === undefined ? ['health check', `godwit vm set ${name} --health tcp:22`] : undefined,
   },
+  complete: {
+    isReached: ({ incomplete, state }) =>
+      incomplete === undefined && !['fetching', 'unknown'].includes(state),
+    progress: ({ incomplete, state }) => incomplete && { state, why: describeIncomplete(incomplete) },
+  },
   'in-sync': {
     isReached: ({ copy }) => isInSync(copy),
     progress: ({ copy }) => copy,
@@ -54,7 +60,7 @@ const GOALS: Readonly<Record<string, Goal>> = {
 
 export const WAIT: Command = {
   name: 'wait',
-  summary: 'Wait until VMs are running, stopped, healthy, in sync or armed',
+  summary: 'Wait until VMs are running, stopped, healthy, complete, in sync or armed',
   about:
     'Only a current report of the host of a VM counts. The wait goes on while the VM moves or fails over, and while this peer restarts. ' +
     'The exit status is 5 after the timeout, and 2 at once if the VM has no check or no copy to wait for.',
@@ -63,6 +69,7 @@ export const WAIT: Command = {
   examples: [
     ['wait vm/web --for running', 'until its guest runs'],
     ['wait vm/web --for healthy --timeout 10m', 'until its health checks succeed'],
+    ['wait vm/web --for complete --timeout 8h', 'until its disks have arrived after an early start'],
     ['wait harbour/web harbour/db --for armed', 'until both would fail over'],
   ],
   timeout: '5m',

@@ -91,6 +91,10 @@ function fieldsOf({ result }: JobView): Field[] {
     )
 }
 
-const LABELS: Readonly<Record<string, string>> = { wouldDelete: 'would delete', whyCold: 'powered off' }
+const LABELS: Readonly<Record<string, string>> = {
+  wouldDelete: 'would delete',
+  whyCold: 'powered off',
+  notEarly: 'not early',
+}
 
 const lineOf = ([key, text]: Field): string => `  ${key.padEnd(14)}${text}`

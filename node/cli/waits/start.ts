@@ -1,6 +1,7 @@
 /** Waits until a VM that was just created runs. Every failure says that the VM exists. */
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
+import { describeIncomplete } from '../../vm/incomplete.ts'
 import { isHostSilent } from '../../vm/vm-marks.ts'
 import { AWAY_MS, isPeerAway } from './job-poller.ts'
 import type { Session } from '../session.ts'
@@ -25,7 +26,12 @@ export async function untilRunning(
   let explainedStep = ''
   let reason = { why: '', sinceMs: 0 }
   do {
-    const { host, hostState, site, slow, state, wanted, why } = await look(session, id, name, wait.leftMs)
+    const { host, hostState, incomplete, site, slow, state, wanted, why } = await look(
+      session,
+      id,
+      name,
+      wait.leftMs,
+    )
     name = nameOfCreated(session, { name: bare, site })
     if (isHostSilent(hostState))
       throw new GodwitError({
@@ -34,6 +40,10 @@ export async function untilRunning(
         host: `${site}/${host}`,
         wanted: 'running',
       })
+    if (incomplete !== undefined && (state === 'running' || state === 'paused'))
+      return session.note(
+        `${name} has started early: ${describeIncomplete(incomplete)}; it has no protection until then`,
+      )
     if (state === 'running') return
     // A VM that has stopped again ends the wait too, because a container's command may start and finish between two
     // polls.

@@ -47,7 +47,16 @@ const recordSchema = z.object({
    * The disks whose backing file is served by a process, because the guest started before that file was completely
    * written.
    */
-  served: z.array(z.object({ index: z.int(), base: z.string(), socket: z.string().optional() })).optional(),
+  served: z
+    .array(
+      z.object({
+        index: z.int(),
+        base: z.string(),
+        socket: z.string().optional(),
+        mode: z.enum(['early', 'recorded']).optional(),
+      }),
+    )
+    .optional(),
   /** The user and the folders of a confined QEMU. Absent if QEMU runs as the peer's user. */
   confinement: confinementSchema.optional(),
   /** Why QEMU runs as root, if a peer that runs as root could not confine it. */

@@ -257,7 +257,7 @@ async function withoutLinks({ machine, paths }: Start): Promise<Start> {
       ...disk,
       path: await realPlace(path),
       ...(served && {
-        served: { socket: await realPlace(served.socket), base: await realPlace(served.base) },
+        served: { ...served, socket: await realPlace(served.socket), base: await realPlace(served.base) },
       }),
     })),
   )

@@ -8,7 +8,7 @@ import { openBases } from '../../../storage/files/bases/bases.ts'
 import type { Driver } from '../driver.ts'
 import { hostAbilities } from './abilities.ts'
 import type { FoldersOptions } from './disks/folder/folders.ts'
-import { openDisks } from './disks/disks.ts'
+import { openDisks, type QemuDisks } from './disks/disks.ts'
 import { openGuestAccess } from './guest-access.ts'
 import { openGuestTransfer } from './guest-transfer.ts'
 import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'
@@ -49,10 +49,16 @@ export async function openQemu(
   closers: (() => Promise<void>)[],
 ): Promise<(network: Network) => Driver<DiskFile>> {
   const bases = join(folder, 'disks', 'bases')
-  const guests = await openHypervisor({ ...options, stores, folder: join(folder, 'machines') })
+  const guests = await openHypervisor({
+    ...options,
+    stores,
+    folder: join(folder, 'machines'),
+    // Guests are found or started only after the disks are open.
+    lacksData: (base) => disks.lacksData(base),
+  })
   closers.push(() => guests.close())
   const opened = guests.host.opened()
-  const disks = await openDisks({
+  const disks: QemuDisks = await openDisks({
     ...stores,
     work: guests.work,
     ...(options.starts && { starts: options.starts }),

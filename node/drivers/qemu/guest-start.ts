@@ -63,6 +63,7 @@ type StartOptions = {
   readonly devices: Pick<Devices, 'check' | 'take'>
   /** Is called when the guest is paused or resumed. */
   readonly onChange: (machine: Machine) => void
+  readonly lacksData?: ((base: string) => boolean) | undefined
   /** The id of the move that brings the guest's memory. If it is undefined, the guest boots. */
   readonly arrival: string | undefined
   /** Is called when this host cannot fully isolate the guest, with the missing protection and the reason. */
@@ -70,7 +71,7 @@ type StartOptions = {
 }
 
 export async function startGuest(config: QemuMachine, options: StartOptions): Promise<Guest> {
-  const { folder, host, onChange, onLack, arrival: m } = options
+  const { folder, host, lacksData, onChange, onLack, arrival: m } = options
   // A booting guest needs no hot-plugged devices: it gets all its memory and CPUs from the start.
   const { pluggedCpus: _cpus, pluggedMiB: _memory, ...whole } = config.spec
   const machine = m === undefined ? { ...config, spec: whole } : config
@@ -122,7 +123,7 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
     const waits = arrival === undefined ? [] : ['-S', '-incoming', 'defer']
     const [program = qemu, ...args] = [...command, ...waits]
     const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
-    const guest = new Guest({ folder, record, processes, onChange })
+    const guest = new Guest({ folder, record, processes, onChange, lacksData })
     if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)])) {
       await raiseOomScore(processes.guest.pid)
       await guest.link.find()

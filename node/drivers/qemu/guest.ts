@@ -40,8 +40,8 @@ import { restoreBitmaps } from './transfer/changed-blocks.ts'
 import { cancelMigration } from './transfer/migration.ts'
 import { hasContainer } from './small-vm/guest-terms.ts'
 
-/** The interval between attempts to resume a guest that a full disk has paused. */
-const FULL_DISK_MS = 3_000
+/** The interval between attempts to resume a guest that a full disk or missing data has paused. */
+const RESUME_MS = 3_000
 const MOVE = 'its move'
 /** The record fields of a normally running guest, which is neither arriving nor paused. */
 const ORDINARY = { arrival: undefined, paused: undefined, isTakenBack: undefined }
@@ -52,6 +52,8 @@ type GuestOptions = {
   readonly processes: Processes
   /** Is called when the guest is paused or resumed. */
   readonly onChange: (machine: Machine) => void
+  /** Returns whether a read of this base would fail again, because data of its image has not been downloaded. */
+  readonly lacksData?: ((base: string) => boolean) | undefined
 }
 
 export type Leaving = {
@@ -79,6 +81,7 @@ export class Guest {
   readonly keyPlace: KeyPlace
   readonly ended: Promise<void>
   readonly #onChange: GuestOptions['onChange']
+  readonly #lacksData: (base: string) => boolean
   readonly #woken = Promise.withResolvers<void>()
   #record: MachineRecord
   #state: RunState
@@ -108,7 +111,7 @@ export class Guest {
   readonly #served: ServedDisks
   #found: Pick<Machine, 'wasStopped'> = {}
 
-  constructor({ folder, record, processes, onChange }: GuestOptions) {
+  constructor({ folder, record, processes, onChange, lacksData = () => false }: GuestOptions) {
     this.folder = usedFolder(folder, record)
     this.#record = record
     // A guest that does not answer counts as running, so that nothing treats its disks as free.
@@ -116,6 +119,7 @@ export class Guest {
     this.processes = processes
     this.agent = new GuestAgent(folder.socket('agent'), record.name)
     this.#onChange = onChange
+    this.#lacksData = lacksData
     this.#served = new ServedDisks(record)
     this.keyPlace = { folder: record.confinement?.lent ?? folder.path, user: record.confinement?.user }
     this.link = new GuestLink({
@@ -136,7 +140,7 @@ export class Guest {
         if (this.#isUnreleased) await this.release().catch(() => {})
         if (this.#qmp !== undefined) void this.link.find()
         if (this.#isStateUnread) await this.#refresh()
-        await this.#resumeFullDisk().catch(() => {})
+        await this.#resumeAfterError().catch(() => {})
         await this.#switchToFiles().catch(() => {})
       },
       isSettled: () =>
@@ -144,6 +148,7 @@ export class Guest {
         this.link.isFound &&
         !this.#isStateUnread &&
         this.#state.paused !== 'disk-full' &&
+        this.#state.paused !== 'no-data' &&
         this.#served.haveSwitched,
       runStateChanged: () => void this.#refresh(),
       unwatched: () => {
@@ -356,8 +361,11 @@ export class Guest {
     return state.paused === undefined ? RUNNING : { state: 'paused', paused: state.paused }
   }
 
-  #askState(qmp: Qmp): Promise<RunState | undefined> {
-    return this.link.seen(() => runStateOf(qmp, () => this.record))
+  async #askState(qmp: Qmp): Promise<RunState | undefined> {
+    const state = await this.link.seen(() => runStateOf(qmp, () => this.record))
+    return state?.paused === 'disk-error' && this.#served.mayLackData
+      ? { ...state, paused: 'no-data' }
+      : state
   }
 
   /**
@@ -485,6 +493,7 @@ export class Guest {
       // space.
       if (paused === 'disk-full')
         throw wrongState(this.record.name, 'paused because its disk is full', 'paused')
+      if (paused === 'no-data') throw wrongState(this.record.name, 'waiting for data', 'paused')
       if (await this.link.isWaiting())
         throw new GodwitError({ code: 'BUSY', vm: this.record.name, by: 'its synchronous copy' })
       await this.#change({ paused: this.#isLeaving ? 'operator' : undefined })
@@ -543,13 +552,15 @@ export class Guest {
   }
 
   /**
-   * Resumes a guest that a full disk has paused. The guest repeats its write, and is paused again if there is still no
-   * space.
+   * Resumes a guest that a full disk or missing data has paused. The guest repeats its request, and is paused again if
+   * that still fails.
    */
-  async #resumeFullDisk(): Promise<void> {
+  async #resumeAfterError(): Promise<void> {
     const qmp = this.#qmp
+    const { paused } = this.#state
+    const hasData = paused === 'no-data' && !this.#served.earlyBases.some(this.#lacksData)
     const now = performance.now()
-    if (qmp === undefined || this.#state.paused !== 'disk-full' || now < this.#triedAt + FULL_DISK_MS) return
+    if (qmp === undefined || (paused !== 'disk-full' && !hasData) || now < this.#triedAt + RESUME_MS) return
     this.#triedAt = now
     if (!(await hasRoom(qmp)) || this.link.isUnsteady) return
     await qmp.execute('cont')

@@ -94,6 +94,8 @@ export type HypervisorOptions = {
   /** The provider of tap devices. Without it no guest can have a NIC on a Godwit network. */
   readonly taps?: Taps
   readonly devices?: NamedDevices
+  /** Returns whether a read of this base would fail again, because data of its image has not been downloaded. */
+  readonly lacksData?: (base: string) => boolean
   readonly starts?: Starts
 }
 
@@ -118,6 +120,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly host: HostQemu
   readonly taps: Taps | undefined
   readonly devices: Devices
+  readonly #lacksData: HypervisorOptions['lacksData']
   readonly work = new WorkInProgress()
   readonly #root: string
   readonly #starts: Starts
@@ -140,15 +143,17 @@ export class QemuHypervisor implements Guests<DiskFile> {
     note: (text: string) => void,
     {
       devices = {},
+      lacksData,
       starts = (_, work) => work(),
       stores,
       taps,
-    }: Pick<HypervisorOptions, 'devices' | 'starts' | 'stores' | 'taps'> = {},
+    }: Pick<HypervisorOptions, 'devices' | 'lacksData' | 'starts' | 'stores' | 'taps'> = {},
   ) {
     this.taps = taps
     this.#starts = starts
     this.devices = devicesOnDemand({ named: devices, root, note })
     this.#stores = stores
+    this.#lacksData = lacksData
     this.#root = root
     this.host = host
     this.#note = note
@@ -214,7 +219,13 @@ export class QemuHypervisor implements Guests<DiskFile> {
     const hasArrived = record.arrival?.isComplete !== false
     if (processes === undefined)
       return hasArrived ? this.#reportExit(folder, record) : this.#forgetArrival(folder)
-    const guest = new Guest({ folder, record, processes, onChange: this.#changed })
+    const guest = new Guest({
+      folder,
+      record,
+      processes,
+      onChange: this.#changed,
+      lacksData: this.#lacksData,
+    })
     // A guest that has arrived only partly is killed, because the rest of its memory will never come.
     if (!hasArrived) {
       await guest.process.kill()
@@ -266,6 +277,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
       folder: this.folderOf(machine.vm),
       host: await this.host.forStart(arrival !== undefined, machine.spec.arch),
       onChange: this.#changed,
+      lacksData: this.#lacksData,
       onLack: (what, why) => this.#noteLack(what, why),
       arrival,
       taps: this.taps,

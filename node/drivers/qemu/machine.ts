@@ -19,9 +19,14 @@ export type DiskFile = FileAccess & {
   readonly format: 'raw' | 'qcow2'
   /**
    * Present while the disk's base file is still being written. Until `base` exists, QEMU reads its content from
-   * `socket`.
+   * `socket`. `mode` is `early` if the base's image is still being downloaded, and `recorded` while the socket records
+   * the guest's reads (disks/files/read-recorder.ts).
    */
-  readonly served?: { readonly socket: string; readonly base: string }
+  readonly served?: {
+    readonly socket: string
+    readonly base: string
+    readonly mode?: 'early' | 'recorded' | undefined
+  }
   /**
    * The disk's backing files, with the base last. If they are absent, QEMU follows the qcow2 headers and opens the
    * files with its defaults.

@@ -7,6 +7,7 @@ import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '.
 import type { FleetSiteView, FleetView } from '../../rpc/operations/rollouts.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { copyFaultOf, describeCopy } from '../../vm/copy-advice.ts'
+import { describeIncomplete } from '../../vm/incomplete.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 
 export const pick = <T, K extends keyof T>(item: T, ...keys: K[]): Pick<T, K> =>
@@ -75,6 +76,7 @@ export const vmOf = (vm: VmView, nowMs: number) => ({
   ...pick(vm, 'id', 'name', 'site', 'host', 'wanted', 'state', 'why', 'job'),
   ...sizeOf(vm),
   ...(vm.safeAt !== undefined && { safeAt: vm.safeAt }),
+  ...(vm.incomplete && { incomplete: describeIncomplete(vm.incomplete) }),
   ...(vm.health && { health: vm.health.state }),
   ...(vm.unprotected && { unprotected: vm.unprotected.kind }),
   ...(vm.copy && { copy: { text: describeCopy(vm.copy), isFault: copyFaultOf(vm) !== undefined } }),

@@ -3,11 +3,13 @@
  * named here.
  */
 import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfEarlyStarts } from '../early-starts/context.ts'
 import type { Context as OfPoints } from '../points/context.ts'
 import type { Context as OfVms } from '../vms/context.ts'
 import type { BackupTurns } from './backup-turns.ts'
 
-export type Context = OfPoints &
+export type Context = OfEarlyStarts &
+  OfPoints &
   OfVms & {
     readonly backupTurns: BackupTurns
   }

@@ -12,6 +12,7 @@ import { attempt, poll, type Routine, sleep } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
+import { keepReads } from '../early-starts/drill-reads.ts'
 import { createFrom } from '../points/copy.ts'
 import { describePoint } from '../points/point-jobs.ts'
 import { showVm } from '../vms/list.ts'
@@ -72,6 +73,7 @@ function* testBackup(context: Context, job: Job, place: string, backup: Backup, 
     const as = drillName({ id: job.id, subject: point.name })
     const { id } = yield* createFrom(context, job, point, { as, isDrill: true, isolated: true, start: true })
     yield* watchDrillVm(context, job, { id, name: point.name }, checks)
+    yield* keepReads(context, id, point.vm)
   } finally {
     // A failed deletion must not hide why the drill has failed.
     deleted = yield* attempt(cleanUpDrill(context, job))

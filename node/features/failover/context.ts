@@ -4,6 +4,7 @@
  */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfBackups } from '../backups/context.ts'
+import type { Context as OfEarlyStarts } from '../early-starts/context.ts'
 import type { Context as OfImages } from '../images/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
 import type { Context as OfMoves } from '../moves/context.ts'
@@ -13,6 +14,7 @@ import type { Context as OfVms } from '../vms/context.ts'
 import type { Pairs } from './pairing/both-roles.ts'
 
 export type Context = OfBackups &
+  OfEarlyStarts &
   OfImages &
   OfMesh &
   OfMoves &

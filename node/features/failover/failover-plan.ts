@@ -47,6 +47,7 @@ import { ambiguousDates, misdatedPoints } from '../points/choice-by-date.ts'
 import { listedVms } from '../vms/list.ts'
 import { withoutUnableHosts } from './able-host.ts'
 import { askHomePeers, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
+import { fromAfar } from '../early-starts/early-points.ts'
 import type { Context, Handlers } from './context.ts'
 import { cheapestFirst } from '../../../protocols/causes.ts'
 
@@ -185,6 +186,12 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
     dependsOn: vm?.dependsOn ?? [],
     silentSince: unheardMs === undefined ? null : new Date(untilMs).toISOString(),
     lostMs: Math.max(0, Math.round(untilMs - source.atMs)),
+    ...fromAfar(
+      context,
+      context.agreement.mesh.state.peers[toId]?.site,
+      source.holders.map(({ peer }) => peer),
+      source.bytes,
+    ),
     missing: catalog.missing.filter((peer) => peer !== host),
   }
 }

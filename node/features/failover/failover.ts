@@ -24,13 +24,13 @@ import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { claimMachine } from '../../toolkit/resolver.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { cancelForLostSource } from '../vms/lost-source.ts'
+import { completeness, fetchForStart, whyNotEarly } from '../early-starts/early-points.ts'
 import { findPoint } from '../points/catalog.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { forkedSpec } from '../points/host/forked-spec.ts'
 import {
   deletedSince,
   describePoint,
-  fetchPoint,
   startedHere,
   untilStarted,
   whyUnsupported,
@@ -42,18 +42,25 @@ import type { Context, Handlers } from './context.ts'
 
 export const FAILOVER = {
   *'vm.failover'(context, { params }) {
+    refuseIf(whyNotEarly(context, params.early))
     const plan = yield* planFailover(context, params)
     const { as, host, mode, name, point, recoversAt, site, start, toId } = plan
     if (mode === 'takeover' && !params.force) refuse({ code: 'FAILOVER_UNSAFE', vm: `${site}/${name}`, host })
     if (recoversAt !== undefined)
       yield* ask(context, recoversAt, 'failover.recover', { name: point.vm }, { timeoutMs: SETTLE_MS })
-    const order = { name: point.vm, point: point.id, start, ...(mode === 'fork' && { fork: as }) }
+    const order = {
+      name: point.vm,
+      point: point.id,
+      start,
+      early: params.early,
+      ...(mode === 'fork' && { fork: as }),
+    }
     return yield* ask(context, toId, 'failover.run', order, { timeoutMs: SETTLE_MS })
   },
 
   *'failover.run'(context, { params }) {
-    const { fork, name: id, start } = params
-    refuseIf(context.agreement.site.lacks(POINTS))
+    const { early, fork, name: id, start } = params
+    refuseIf(context.agreement.site.lacks(POINTS) ?? whyNotEarly(context, early))
     if (fork) refuseIf(whyNotNamed(context, fork))
     const copy = context.pairs.copies.of(id)
     if (copy?.id === params.point && fork === undefined)
@@ -62,7 +69,7 @@ export const FAILOVER = {
       )
     const found = yield* findPoint(context, id, params)
     return yield* startJob(context, { kind: 'failover', subject: found.name }, function* (job) {
-      const point = yield* fetchPoint(context, job, found)
+      const point = yield* fetchForStart(context, job, found, early)
       // Another command may have brought the VM back during the download.
       yield* claimMachine(context, job, { id, name: point.name, epoch: point.epoch })
       if (fork === undefined) return yield* takeOver(context, job, point)
@@ -87,7 +94,11 @@ function* takeOver(context: Context, job: Job, point: Point): Routine<JobResult>
   job.phase('starting')
   yield* proposePoint(context, job, point, { kind: 'vm-failover', ...terms })
   ports.events.record('vm-taken-over', { vm: id, name, from, point: point.id, job: job.id })
-  return { ...describePoint(point), ...(yield* untilTaken(context, vm, job.id)) }
+  return {
+    ...describePoint(point),
+    ...(yield* untilTaken(context, vm, job.id)),
+    ...completeness(context, id, point),
+  }
 }
 
 function* takeStandbyCopy(context: Context, job: Job, copy: Copy): Routine<JobResult> {
@@ -140,5 +151,10 @@ function* makeFork(context: Context, job: Job, point: Point, as: string, start: 
   const without = specOf(point)
     .devices?.map((name) => `its device ${name}`)
     .join(', ')
-  return { ...created, ...(without && { without }), fork: `${config.identity.siteName}/${as}` }
+  return {
+    ...created,
+    ...(without && { without }),
+    fork: `${config.identity.siteName}/${as}`,
+    ...completeness(context, created.id, point),
+  }
 }

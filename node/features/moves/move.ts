@@ -356,6 +356,8 @@ function whyNotNow(
   const m = move?.m ?? moves.activeMove(id)
   const by = m === undefined ? powerCommands.get(id)?.command : `move ${m}`
   if (by !== undefined) return { code: 'BUSY', vm: name, by }
+  const incomplete = ports.drivers.whyNotCaptured(id)
+  if (incomplete !== undefined) return incomplete
   if (ports.drivers.namedIn(vm).capture === undefined)
     return whyPinned(vm) ?? { code: 'MOVE_REFUSED', vm: name, why: 'its driver cannot capture disks' }
   const why = unconfirmedGrants.whyCatchingUp() ?? unconfirmedGrants.whyUnconfirmed(id)

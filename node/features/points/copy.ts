@@ -3,7 +3,7 @@
  * images, and is placed on the peer that has them if it fits there. That peer is the original VM's host, or the peer at
  * which the command is typed if the VM is gone or its host is unreachable.
  */
-import { POINTS } from '../../../protocols/features.ts'
+import { EARLY_STARTS, POINTS } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
@@ -106,7 +106,11 @@ export function* createFrom(
     disks: point.disks,
     host: host ?? context.config.identity.peer,
     start: start && spec.barred === undefined,
-    origin: { ...origin, ...(spec.cloudInit && userData && { userData }) },
+    origin: {
+      ...origin,
+      ...(spec.cloudInit && userData && { userData }),
+      ...(isDrill && context.agreement.site.level >= EARLY_STARTS && { isDrill }),
+    },
   }
   job.phase('starting')
   yield* recordProposal(context, job, isDrill ? 'drill' : 'disks', as, point)
@@ -132,9 +136,10 @@ function untilCreated(context: Context, id: VmId, name: string): Routine<SiteVm>
     const vm = context.agreement.site.state.vms[id]
     if (vm === undefined) return isSeen ? refuse({ code: 'NOT_FOUND', what: 'vm', name }) : undefined
     isSeen = true
-    const { state, why } = showVm(context, vm)
+    const { incomplete, state, why } = showVm(context, vm)
     if (state === 'failed') refuse(notStarted(name, why))
-    return vm.wanted === 'running' && state !== 'running' ? undefined : vm
+    const hasStarted = state === 'running' || (state === 'paused' && incomplete !== undefined)
+    return vm.wanted === 'running' && !hasStarted ? undefined : vm
   })
 }
 

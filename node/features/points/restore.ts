@@ -111,8 +111,9 @@ function whyMemoryNotLoaded({ ports }: Context, point: Point, vm: SiteVm): Failu
  * Builds a VM's `origin`, which tells its host to make the disks from a recovery point. It leaves out the point's
  * memory, which fits only the VM that it was saved from.
  */
-export const originOf = (id: string, point: Point): Origin => ({
+export const originOf = (id: string, point: Point & Pick<Origin, 'early'>): Origin => ({
   id,
+  ...(point.early && { early: true }),
   lineage: lineageAfter(point),
   ...attachedTo(withoutMemory(point)),
 })

@@ -2,7 +2,7 @@
  * Handles `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the
  * log.
  */
-import { FLEETS } from '../../../protocols/features.ts'
+import { EARLY_STARTS, FLEETS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Origin } from '../../../protocols/points.ts'
@@ -22,6 +22,7 @@ import { full, nameTaken } from '../../state/site-commands/checks.ts'
 import type { SiteImage, SiteVm } from '../../state/site.ts'
 import { isTaken, recordNamed, refusal, whyNotHeld } from '../../state/volumes.ts'
 import { ask } from '../../toolkit/ask.ts'
+import { findSite, type Site } from '../../toolkit/ask-site.ts'
 import { committedAtLeader } from '../../toolkit/forwarding.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { findPeer, nameOfPeer, hostAsleep } from '../../toolkit/lookup.ts'
@@ -51,7 +52,7 @@ import { createElsewhere, siteAsked } from './create-away.ts'
 import { missingProtection, specWarnings } from './spec-warnings.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
-import { isContainer } from '../../vm/runtimes.ts'
+import { driverOf, isContainer, QEMU } from '../../vm/runtimes.ts'
 
 type Order = {
   /** The id of the new VM. A caller may choose it beforehand, so that a retry creates no second VM. */
@@ -75,6 +76,7 @@ type Order = {
    */
   readonly mayUseReserve?: boolean | undefined
   readonly start: boolean
+  readonly early?: boolean | undefined
   readonly dryRun?: boolean
   readonly queued?: Ticket | undefined
 }
@@ -87,7 +89,8 @@ export const VM_CREATION = {
   *'vm.create'(context, call) {
     const misread = whyMisread(call.params.spec.protect)
     if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
-    const away = call.hops === 0 ? siteAsked(context, call.params) : undefined
+    const away =
+      call.hops === 0 ? (siteAsked(context, call.params) ?? ownSiteFor(context, call.params)) : undefined
     // A VM that names an existing volume stays at this site, because at another site the name would create a new
     // volume.
     const isBound =
@@ -122,12 +125,23 @@ export const VM_CREATION = {
   },
 } satisfies Handlers
 
+/**
+ * Returns this site if an early start needs an image that the site has no name for. The VM is then created as it would
+ * be at another site, where its host downloads the image by its id.
+ */
+function ownSiteFor(context: Context, { early, spec }: Params<'vm.create'>): Site | undefined {
+  const names = allVersions(context.agreement.site.state.images).map(({ name }) => name)
+  const lacksImage = spec.disks.some(({ image }) => image !== undefined && !names.includes(image))
+  return early === true && lacksImage ? findSite(context, undefined) : undefined
+}
+
 /** @param ofOthers The images of other sites, under the names that the spec uses for them. */
 export function* createNew(
   context: Context,
   {
     awaited,
     dryRun,
+    early,
     extendsRule,
     host,
     mayUseReserve,
@@ -159,6 +173,7 @@ export function* createNew(
   return yield* create(context, {
     id,
     dryRun,
+    early,
     mayUseReserve,
     queued,
     start,
@@ -182,6 +197,8 @@ function* create(context: Context, order: Order): Routine<Created> {
   const isSealed = splitSealed(userDataIn(spec) ?? '').envelopes.length > 0
   refuseIf(agreement.site.lacks(Math.max(levelOfSpec(spec), isSealed ? FLEETS : 0)))
   refuseIf(refusesRules(context, spec))
+  if (order.early && driverOf(spec) !== QEMU) refuse({ code: 'USAGE', why: 'a container cannot start early' })
+  if (order.early) refuseIf(agreement.site.lacks(EARLY_STARTS) ?? agreement.mesh.lacks(EARLY_STARTS))
   if (order.start && spec.barred !== undefined)
     refuse({
       code: 'USAGE',
@@ -205,6 +222,7 @@ function* create(context: Context, order: Order): Routine<Created> {
     wanted: order.start ? 'running' : 'stopped',
     disks: vm.disks,
     host,
+    ...(order.early && { early: true }),
     ...(order.queued && { queued: order.queued }),
     ...(order.origin && { origin: order.origin }),
     ...(replaces !== undefined && level >= FLEETS && { isFork: true }),

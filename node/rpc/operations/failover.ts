@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { PEERS_MAX } from '../../../protocols/limits.ts'
 import { point } from '../../../protocols/points.ts'
 import { CHOICE, pointView, shaped } from './points.ts'
-import { flag, job, named, type Rows, startsJob, typedName, VM_ID } from './row.ts'
+import { early, flag, job, named, remoteBytes, type Rows, startsJob, typedName, VM_ID } from './row.ts'
 
 const order = named.extend({
   ...CHOICE,
@@ -30,6 +30,7 @@ const planView = z.object({
   dependsOn: z.array(z.string()).optional(),
   silentSince: z.string().nullable().describe('when its host was last heard'),
   lostMs: z.number().describe('from the point until then, or else until now'),
+  remoteBytes,
   missing: z.array(z.string()).describe('other peers that did not answer, and may hold a newer point'),
 })
 export type FailoverPlan = z.infer<typeof planView>
@@ -37,7 +38,7 @@ export type FailoverPlan = z.infer<typeof planView>
 export const FAILOVER = {
   'vm.failover.plan': { params: order, answer: planView, kind: 'failover', changes: false },
   'vm.failover': {
-    params: order.extend({ force: flag }),
+    params: order.extend({ force: flag, early }),
     ...startsJob,
     shownBy: 'godwit job list --filter subject=',
   },
@@ -117,6 +118,7 @@ export const FAILOVER_QUESTIONS = {
       point: z.ulid(),
       fork: z.string().max(256).optional(),
       start: z.boolean(),
+      early,
     }),
     answer: job,
     askers: 'mesh',

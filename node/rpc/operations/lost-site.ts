@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { SITE_VMS_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { pointView } from './points.ts'
-import { flag, job, named, type Rows, startsJob, typedName, VM_ID } from './row.ts'
+import { early, flag, job, named, remoteBytes, type Rows, startsJob, typedName, VM_ID } from './row.ts'
 import { bridgeMap } from './vms.ts'
 import { causeView } from '../cause-view.ts'
 
@@ -23,6 +23,7 @@ const vmPlan = z.object({
   toId: z.string(),
   start: z.boolean(),
   point: pointView.nullable(),
+  remoteBytes,
   lostMs: z.number().nullable().describe('from the point until the site was last heard, or else until now'),
 })
 export type VmRecovery = z.infer<typeof vmPlan>
@@ -71,7 +72,7 @@ export const LOST_SITE = {
     askers: 'mesh',
   },
   'site.recover': {
-    params: order.extend({ force: flag }),
+    params: order.extend({ force: flag, early }),
     ...startsJob,
     askers: 'mesh',
     shownBy: 'godwit job list --filter subject=',
@@ -136,6 +137,7 @@ export const LOST_SITE_QUESTIONS = {
       point: z.ulid(),
       spec: z.string().max(SPEC_BYTES_MAX),
       start: z.boolean(),
+      early,
       lostMs: z
         .int()
         .min(0)

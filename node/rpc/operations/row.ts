@@ -66,6 +66,14 @@ export const typedName = z.string().min(1).max(256)
 export const named = z.strictObject({ name: typedName })
 /** A boolean parameter that is false by default. */
 export const flag = z.boolean().default(false)
+export const early = z
+  .boolean()
+  .optional()
+  .describe('start guests while their disks are still being downloaded')
+export const remoteBytes = z
+  .number()
+  .optional()
+  .describe('size of its disks, if they have to come from another site')
 export const skipDamaged = z
   .boolean()
   .optional()

@@ -4,7 +4,7 @@
  */
 import { z } from 'zod'
 import { LABELS_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
-import { createdToken, flag, named, type Rows, sponsor, VM_ID } from './row.ts'
+import { createdToken, early, flag, named, remoteBytes, type Rows, sponsor, VM_ID } from './row.ts'
 
 const DAY_MS = 86_400_000
 
@@ -16,12 +16,14 @@ const lostVm = z.object({
   at: z.string().nullable().describe('of its newest point'),
   lostMs: z.number().nullable().describe('from then until its host was last heard'),
   hasBackups: z.boolean(),
+  remoteBytes,
 })
 
 export const SPARE_OPERATIONS = {
   'token.create-spare': {
     params: named.extend({
       force: flag,
+      early,
       dryRun: flag,
       sponsor,
       // A spare host's join token expires within days, because its list of the data that will be lost is true only at

@@ -114,6 +114,8 @@ export class Data {
       if (!vms.has(guest.vm) && this.#orders.mayDestroy(guest.vm, 'disk 0')) continue
       if (order > 0)
         this.#epochs.set(guest.vm, [...epochs, { epoch: guest.epoch, host: guest.host, sinceMs: nowMs }])
+      // A guest that has started early finds its data only when the chunks with which it boots have arrived.
+      if (guest.life.waiting?.isBoot === true) continue
       if (nowMs < (this.#writtenMs.get(guest.life) ?? -Infinity) + WRITE_MS) continue
       this.#writtenMs.set(guest.life, nowMs)
       if (guest.spec.tpm === true) this.#useTpm(guest)

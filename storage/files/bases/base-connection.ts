@@ -4,15 +4,16 @@
  */
 import type { Socket } from 'node:net'
 import { ParserInput } from '../../nbd/parser-input.ts'
-import { readReply, type ReadRequest, session } from '../../nbd/session.ts'
+import { errorReply, readReply, type ReadRequest, session } from '../../nbd/session.ts'
 
 /** The size of the export is rounded up to whole sectors, because QEMU reads whole sectors. */
 const SECTOR_BYTES = 512
 
-type Base = {
+export type Base = {
   readonly path: string
   readonly bytes: number
-  read(position: number, length: number): Promise<Uint8Array>
+  /** Resolves with undefined if the data has not arrived at this host. The client then gets an error. */
+  read(position: number, length: number): Promise<Uint8Array | undefined>
   /** Handles the error of a read. The client gets no reply to that read. */
   failed(error: unknown): void
 }
@@ -22,6 +23,7 @@ export function answerReads(socket: Socket, base: Base): void {
   const answer = async ({ cookie, position, length }: ReadRequest): Promise<void> => {
     const content = await base.read(position, length)
     if (!socket.writable) return
+    if (content === undefined) return void socket.write(errorReply(cookie))
     socket.write(readReply(cookie))
     socket.write(content)
   }

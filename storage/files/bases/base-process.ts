@@ -2,11 +2,17 @@
  * A process that writes the base file of an image and serves the disk to guests meanwhile (base-writer.ts), over NBD on
  * a unix socket. Standard input has an `Order`, one line of JSON, and then the records of ../chunks/frame-places.ts.
  * After the last record the process no longer needs the peer. With `isAhead`, descriptor 3 has the records of the
- * chunks that may be written before the whole image has arrived. The process ends
+ * chunks that may be written before the whole image has arrived.
+ *
+ * With `contentMap`, guests run on the image while it is downloaded. The records then come in any order, and the
+ * process prints the index of each chunk that a guest has missed, one on a line. Without the peer it goes on serving
+ * the chunks that it knows.
+ *
+ * The process ends
  *
  *   - when the file was deleted: no disk needs it
  *   - when the file is written, and no guest has been connected for LINGER_MS
- *   - with a message, when the peer ends before the last record, or a frame is damaged; then the peer starts another process
+ *   - with a message, when the peer ends before the last record of a complete image, or a frame is damaged; then the peer starts another process
  */
 import { open, rename } from 'node:fs/promises'
 import { createServer, Socket } from 'node:net'
@@ -72,7 +78,10 @@ async function main(): Promise<void> {
   const records = input()
   const { order, rest } = await readOrder(records)
   const { partial, socket } = order
-  const writer = new BaseWriter(order, await open(partial, 'wx+', 0o600))
+  // Errors are ignored, because the peer may have ended.
+  const output = process.stdout.on('error', () => {})
+  const missed = (index: number): void => void output.write(`${index}\n`)
+  const writer = new BaseWriter(order, await open(partial, 'wx+', 0o600), missed)
   const server = createServer((each) => serve(each, writer, order))
   // The socket is bound under a temporary name and then renamed. So it replaces the socket of an earlier process, and
   // no earlier process removes it.

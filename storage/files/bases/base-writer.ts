@@ -9,6 +9,10 @@
  * While an image is still being fetched, the chunks that are here already can be written ahead. The file is served and
  * finished only from the chunk locations of the whole image, which arrive when the image is complete.
  *
+ * Guests may also run on an image that is still being fetched (`contentMap`). A read of a chunk whose location is
+ * unknown reports the miss, and fails after MISS_MS. Only the chunks that guests read are written until the image is
+ * complete, so that the file takes no space from the download.
+ *
  * Invariant: `path` is complete and on disk, or does not exist. No other process writes `partial`.
  */
 import { open, rename, statfs, type FileHandle } from 'node:fs/promises'
@@ -34,6 +38,8 @@ import { isDeleted } from '../system/nfs-placeholders.ts'
 export type BaseOrder = DiskSize & {
   /** The number of chunks that are not all zeros. */
   readonly content: number
+  /** For an image that is still being fetched, a bitmap of the chunks that are not all zeros, in Base64. */
+  readonly contentMap?: string
   /** The folder of the chunk store's segment files. */
   readonly segments: string
   /** The folders of held files, which are raw files that the chunk store refers to instead of copying their chunks. */
@@ -50,6 +56,11 @@ const PARALLEL_CHUNKS = 2
 /** The number of chunks (16 MiB) that are written between two checks of the free disk space. */
 const ROOM_CHUNKS = 64
 const ROOM_MS = 3_000
+/**
+ * The longest wait of a read for chunks that have not arrived. QEMU answers no command that has to wait for such a read,
+ * whereas an error makes it pause the guest and repeat the read later.
+ */
+const MISS_MS = 5_000
 
 export class BaseWriter {
   readonly #order: BaseOrder
@@ -63,13 +74,20 @@ export class BaseWriter {
   readonly #writing = new Map<number, Promise<Uint8Array>>()
   readonly #segments = new Map<number, Promise<FileHandle>>()
   /** Callbacks to run when more chunk locations have arrived. */
-  #waiting: (() => void)[] = []
+  readonly #waiting = new Set<() => void>()
+  readonly #missed: (index: number) => void
   isWhole = false
 
-  constructor(order: BaseOrder, file: FileHandle) {
+  /** @param missed Is called with each chunk of an incomplete image that a read needs, and whose location is unknown. */
+  constructor(order: BaseOrder, file: FileHandle, missed: (index: number) => void = () => {}) {
+    const { content, contentMap } = order
+    this.#missed = missed
     this.#order = order
     this.#file = file
-    this.#places = new FramePlaces(order.content)
+    this.#places = new FramePlaces(
+      content,
+      contentMap === undefined ? undefined : Buffer.from(contentMap, 'base64'),
+    )
     this.#keys = frameKeys(order.keys.map(({ id, key }) => ({ id, key: Buffer.from(key, 'hex') })))
     this.#written = new Uint8Array(Math.ceil(chunkCount(order) / 8))
   }
@@ -77,7 +95,8 @@ export class BaseWriter {
   /** Reads the locations of all chunks of the image from `records`. */
   async learn(records: AsyncIterable<Buffer>): Promise<void> {
     await this.#learn(this.#places, records)
-    if (!this.#places.isComplete) throw new Error('the peer ended before all places were known')
+    if (!this.#places.isComplete && this.#order.contentMap === undefined)
+      throw new Error('the peer ended before all places were known')
   }
 
   /** Reads chunk locations into `places`, and opens their segments at once, because the segments may be deleted later. */
@@ -94,7 +113,7 @@ export class BaseWriter {
             this.#segments.set(segment, open(pathOf(this.#order.segments, segment), 'r'))
       }
       await Promise.all(this.#segments.values())
-      for (const resume of this.#waiting.splice(0)) resume()
+      for (const resume of [...this.#waiting]) resume()
     }
   }
 
@@ -119,6 +138,7 @@ export class BaseWriter {
   async write(ahead?: AsyncIterable<Buffer>): Promise<void> {
     await this.#file.truncate(this.#order.bytes)
     if (ahead !== undefined) await this.#writeAhead(ahead)
+    while (this.#order.contentMap !== undefined && !this.#places.isComplete) await this.#moreKnown()
     let next = 0
     const work = async (): Promise<void> => {
       while (next < this.#order.content) {
@@ -143,8 +163,10 @@ export class BaseWriter {
     for (const segment of this.#segments.values()) await (await segment).close()
   }
 
-  async read(position: number, length: number): Promise<Buffer> {
-    const { chunkBytes } = this.#order
+  /** Returns undefined if a part of the data has not arrived within MISS_MS. */
+  async read(position: number, length: number): Promise<Buffer | undefined> {
+    const { chunkBytes, contentMap } = this.#order
+    if (contentMap !== undefined && !(await this.#hasArrived(position, length))) return undefined
     const into = Buffer.alloc(length)
     for (let at = position; at < position + length;) {
       const index = Math.floor(at / chunkBytes)
@@ -157,6 +179,20 @@ export class BaseWriter {
       at = end
     }
     return into
+  }
+
+  /** Reports all missing chunks of a range at once, so that they are fetched together, and waits for them. */
+  async #hasArrived(position: number, length: number): Promise<boolean> {
+    const { chunkBytes } = this.#order
+    const isMissing = (index: number): boolean => this.#places.find(index) === 'unknown'
+    const missing: number[] = []
+    for (let index = Math.floor(position / chunkBytes); index * chunkBytes < position + length; index++)
+      if (isMissing(index)) missing.push(index)
+    if (missing.length === 0) return true
+    missing.forEach((index) => this.#missed(index))
+    const deadline = AbortSignal.timeout(MISS_MS)
+    while (missing.some(isMissing) && !deadline.aborted) await this.#moreKnown(deadline)
+    return !missing.some(isMissing)
   }
 
   isDeleted(): Promise<boolean> {
@@ -225,8 +261,16 @@ export class BaseWriter {
     return content
   }
 
-  #moreKnown(): Promise<void> {
-    return new Promise((resolve) => this.#waiting.push(resolve))
+  #moreKnown(deadline?: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      const resume = (): void => {
+        this.#waiting.delete(resume)
+        deadline?.removeEventListener('abort', resume)
+        resolve()
+      }
+      this.#waiting.add(resume)
+      deadline?.addEventListener('abort', resume)
+    })
   }
 
   async #waitForRoom(): Promise<void> {

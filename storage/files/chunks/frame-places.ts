@@ -1,6 +1,7 @@
 /**
  * Encodes where the frames of an image are in the chunk store's segments, for another process that reads them
- * (../bases/base-writer.ts). There is one record of 48 bytes for each chunk with content, in their order:
+ * (../bases/base-writer.ts). There is one record of 48 bytes for each chunk with content, in their order unless
+ * the image is still being fetched:
  *
  *   u32 index, segment, offset, frameBytes; 32 bytes chunk id
  *
@@ -13,6 +14,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
+import { isSet, set } from '../../../protocols/swarm/have-map.ts'
 import {
   chunkAt,
   chunkCount,
@@ -56,24 +58,51 @@ export async function* placesOf(
   which: 'all' | 'present' = 'all',
 ): AsyncGenerator<Buffer> {
   for await (const wanted of chunksOf(manifest)) {
-    const places = await chunks.places(wanted.map(({ id }) => id))
-    const chains = await Promise.all(
-      wanted.map(async ({ id }, at) =>
-        places[at]?.link === undefined
-          ? places[at] && [[id, places[at]] as const]
-          : chunks.chains.entriesOf(id),
-      ),
-    )
-    const missing = chains.filter((chain) => chain === undefined).length
-    if (missing > 0 && which === 'all')
-      throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing })
-    const records = wanted.flatMap(({ index }, at) =>
-      (chains[at] ?? [])
-        .map(([id, place], depth) => record(depth === 0 ? index : IN_CHAIN, id, place))
-        .toReversed(),
-    )
-    yield Buffer.concat(records)
+    const { missing, records } = await lookUp(wanted, chunks)
+    if (missing.length > 0 && which === 'all')
+      throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing.length })
+    yield records
   }
+}
+
+type Found = { readonly records: Buffer; readonly missing: readonly number[] }
+
+/** Returns the encoded locations of some chunks of an image, and the indexes of those that the store lacks. */
+export function placesAt(
+  manifest: Manifest,
+  chunks: FileChunkStore,
+  indexes: readonly number[],
+): Promise<Found> {
+  const wanted = indexes.flatMap((index) => {
+    const id = index < chunkCount(manifest) ? chunkAt(manifest, index) : undefined
+    return id === undefined ? [] : { index, id }
+  })
+  return lookUp(wanted, chunks)
+}
+
+async function lookUp(wanted: readonly Wanted[], chunks: FileChunkStore): Promise<Found> {
+  const places = await chunks.places(wanted.map(({ id }) => id))
+  const chains = await Promise.all(
+    wanted.map(async ({ id }, at) =>
+      places[at]?.link === undefined
+        ? places[at] && [[id, places[at]] as const]
+        : chunks.chains.entriesOf(id),
+    ),
+  )
+  const records = wanted.flatMap(({ index }, at) =>
+    (chains[at] ?? [])
+      .map(([id, place], depth) => record(depth === 0 ? index : IN_CHAIN, id, place))
+      .toReversed(),
+  )
+  const missing = wanted.flatMap(({ index }, at) => (chains[at] === undefined ? index : []))
+  return { records: Buffer.concat(records), missing }
+}
+
+/** Returns a bitmap of the image's chunks that are not all zeros. */
+export async function contentMapOf(manifest: Manifest): Promise<Buffer> {
+  const map = Buffer.alloc(Math.ceil(chunkCount(manifest) / 8))
+  for await (const wanted of chunksOf(manifest)) for (const { index } of wanted) set(map, index)
+  return map
 }
 
 /** Yields the chunks that are not all zeros, LOOKUP_IDS at a time. */
@@ -119,19 +148,30 @@ export class FramePlaces {
   /** The bytes of location records that were received so far for a chunk whose own location record is still incomplete. */
   #rest: Buffer = Buffer.alloc(0)
 
-  /** @param count The number of chunks that are not all zeros. */
-  constructor(count: number) {
+  /** For records that come in any order: the chunks that have content, and by chunk the number of its record plus one. */
+  readonly #unordered: { readonly contentMap: Uint8Array; readonly numbers: Uint32Array } | undefined
+
+  /**
+   * @param count The number of chunks that are not all zeros.
+   * @param contentMap A bitmap of those chunks. With it, records may come in any order and more than once.
+   */
+  constructor(count: number, contentMap?: Uint8Array) {
     this.#records = Buffer.alloc(count * RECORD_BYTES)
+    this.#unordered = contentMap && { contentMap, numbers: new Uint32Array(contentMap.length * 8) }
   }
 
   add(data: Buffer): void {
     const all = Buffer.concat([this.#rest, data])
     let first = 0
     for (let at = 0; at + RECORD_BYTES <= all.length; at += RECORD_BYTES) {
-      if (all.readUInt32BE(at) === IN_CHAIN) continue
-      if (at > first) this.#chains.set(this.count, Buffer.from(all.subarray(first, at)))
+      const index = all.readUInt32BE(at)
+      if (index === IN_CHAIN) continue
+      const chainAt = first
       first = at + RECORD_BYTES
+      if (this.#unordered?.numbers[index]) continue
+      if (at > chainAt) this.#chains.set(this.count, Buffer.from(all.subarray(chainAt, at)))
       this.#bytes += all.copy(this.#records, this.#bytes, at, first)
+      if (this.#unordered !== undefined) this.#unordered.numbers[index] = this.count
     }
     this.#rest = all.subarray(first)
   }
@@ -156,6 +196,11 @@ export class FramePlaces {
    * still arrive.
    */
   find(index: number): FramePlace | undefined | 'unknown' {
+    if (this.#unordered !== undefined) {
+      const { contentMap, numbers } = this.#unordered
+      if (numbers[index]) return this.at(numbers[index] - 1)
+      return isSet(contentMap, index) ? 'unknown' : undefined
+    }
     let low = 0
     let high = this.count
     while (low < high) {

@@ -12,7 +12,7 @@ import { Drive, shell } from './drive.ts'
 import type { HostPlan, Tier } from './layout.ts'
 import { NasDrive } from './nas-drive.ts'
 
-/** All hosts are on one LAN, whatever their site: a slow link would only cost CPU. */
+/** All hosts are on one LAN, whatever their site: a slow link would only cost CPU. Only an early start needs one (`slowDown`). */
 export const LAN = 'lan'
 export type Pool = 'default' | 'bulk'
 
@@ -90,8 +90,22 @@ export class Host {
    * and is killed to save that time. @returns False if the drive is still in use.
    */
   unmount(pool: Pool): Promise<boolean> {
-    signalAll(this.#namespace, 'SIGKILL', 'base-process')
+    this.killBaseProcesses()
     return this.drives[pool].unmount()
+  }
+
+  killBaseProcesses(): void {
+    signalAll(this.#namespace, 'SIGKILL', 'base-process')
+  }
+
+  /** Limits what the host sends, or ends the limit. */
+  async slowDown(kbitPerSecond: number | undefined): Promise<void> {
+    const tc = `tc -n ${this.#namespace} qdisc`
+    await shell(
+      kbitPerSecond === undefined
+        ? `${tc} del dev eth0 root 2>/dev/null || :`
+        : `${tc} replace dev eth0 root tbf rate ${Math.round(kbitPerSecond)}kbit burst 16kb latency 100ms`,
+    )
   }
 
   async killAll(): Promise<void> {

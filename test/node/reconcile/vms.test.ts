@@ -54,6 +54,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
   const deps: Dependencies = {
     self,
     boot: 'boot',
+    fetchEarly: () => {},
     recordOf: () => record,
     placedHere: () => [record],
     position: () => ({ generation: 0, index: log.index }),

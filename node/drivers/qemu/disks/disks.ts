@@ -18,6 +18,7 @@
  * Invariant: each of these files and folders is complete or does not exist. It is written under another name, which
  * contains PARTIAL, then renamed.
  */
+import { basename } from 'node:path'
 import type { DiskLabels } from '../../../../protocols/disk-label.ts'
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
 import { failureOf } from '../../../../protocols/errors.ts'
@@ -50,6 +51,7 @@ import type { DiskFile } from '../machine.ts'
 import { outgrownBy } from './files/layers.ts'
 import { diskPath, usedBytes } from './files/overlays.ts'
 import type { Disk } from './folder/staged-disks.ts'
+import { ReadRecorders } from './files/read-recorder.ts'
 import { keepChanges } from './folder/emptying.ts'
 
 /**
@@ -94,6 +96,8 @@ export type QemuDisks = Disks<DiskFile> & {
   readonly capture: Capture
   /** Returns the base files under a VM's overlays, with their images. */
   basesOf(vm: VmId): { readonly image: ImageId; readonly path: string }[]
+  /** Returns whether a read of this base file would fail again, because data of its image has not been downloaded. */
+  lacksData(base: string): boolean
   /** Registers, once, the function that returns the pool named in a VM's spec. */
   followPools(wishOf: DiskFolders['wishOf']): void
   /** Applies disk changes as `change` does, but while the guest runs. */
@@ -106,6 +110,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   const captures = new CaptureTurns()
   const changingPool = turnsByKey<VmId>()
   const background = new Background(folders, settle)
+  const recorders = new ReadRecorders(folders.main.stores)
   const of = (vm: VmId): Inventory => folders.holding('vms', vm) ?? folders.main
   const disksOf = (vm: VmId): Disk[] | undefined => of(vm).vms.get(vm)
   /** Returns the folder that holds the VM's disks, or in which they will be created. */
@@ -165,7 +170,8 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     return folders.making(homeOf(vm), 'vms', vm, async (here) => {
       // A failure to make the disks in advance is ignored, because `prepare` then creates the disks or reports the
       // cause.
-      if (extras.origin !== undefined && !here.vms.has(vm))
+      const isComplete = !state.some(({ image }) => here.bases.isIncomplete(image))
+      if (extras.origin !== undefined && !here.vms.has(vm) && isComplete)
         await here.stage(vm, state, NEAR_BYTES_MAX).catch(() => {})
       const inTurn = (): Promise<DiskFile[]> => here.inTurn(() => prepare(here, vm, state, extras))
       if (here.vms.has(vm) || here.staged.find(vm, state) !== undefined) return inTurn()
@@ -181,7 +187,17 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   return {
     copies: copyDisks(folders, alone),
     followPools: (wishOf) => void (folders.wishOf = wishOf),
-    prepare: (vm, state, done, variables, origin) => answer(ready(vm, state, { variables, origin }), done),
+    prepare: (vm, state, done, variables, origin) =>
+      answer(
+        ready(vm, state, { variables, origin }).then((files) => recorders.attach(vm, of(vm), files)),
+        done,
+      ),
+    recordReads: (vm) => recorders.begin(vm),
+    takeReads: (vm) => recorders.take(vm),
+    lacksData(base) {
+      const image = basename(base, '.raw')
+      return folders.all.some((here) => here.isUsed(image) && here.bases.lacksData(image))
+    },
     upkeep: {
       lookMs: folders.main.held.sizes.lookMs,
       follow: (access) => folders.all.forEach(({ held }) => held.follow(access)),
@@ -304,6 +320,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     ),
     dropKeptCopy: withDone((name: string) => alone('kept', name, (here) => here.delete('kept', name))),
     remove: withDone(async (vm: VmId) => {
+      recorders.close(vm)
       // The removal repeats, because a crash may have left the disks in two pools.
       do await alone('vms', vm, (here) => remove(here, vm))
       while (disksOf(vm) !== undefined)

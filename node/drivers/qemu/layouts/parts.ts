@@ -11,6 +11,8 @@ import type { DiskFile, FileAccess, MachinePaths, OpenedFile, QemuMachine } from
  * would harm the guest, so reads wait for up to a year.
  */
 const SERVED_SECONDS = { 'open-timeout': 10, 'reconnect-delay': 365 * 24 * 3_600 }
+/** The timeouts for a base whose image is still being downloaded. Its guest is paused when a read fails, and repeats it. */
+const EARLY_SECONDS = { ...SERVED_SECONDS, 'reconnect-delay': 5 }
 
 /**
  * The error policy of disks: a failed request pauses the guest, and is retried when the guest resumes. A synchronous
@@ -37,7 +39,8 @@ export function diskBlock(disk: DiskFile, index: number): string[] {
   if (served === undefined) return own
   const server = { type: 'unix', path: served.socket }
   const base = { driver: 'nbd', 'node-name': `disk${index}-served`, 'read-only': true, server }
-  return ['-blockdev', JSON.stringify({ ...base, ...SERVED_SECONDS }), ...own]
+  const timeouts = served.mode === 'early' ? EARLY_SECONDS : SERVED_SECONDS
+  return ['-blockdev', JSON.stringify({ ...base, ...timeouts }), ...own]
 }
 
 /** Returns the options of the file node under the block node `name`. */

@@ -162,7 +162,9 @@ function healthOf(vm: Vm): Markup | '' {
   return html`<br /><small class="${isIll(vm) ? 'bad' : 'soft'}">${text}</small>`
 }
 
-function safetyOf({ asOf }: PageData, { safeAt, unprotected }: Vm): Markup | '' {
+function safetyOf({ asOf }: PageData, { incomplete, safeAt, unprotected }: Vm): Markup | '' {
+  if (incomplete !== undefined)
+    return html`<br /><small class="warn">no protection yet: ${incomplete}</small>`
   const age =
     safeAt === undefined ? [] : [`replica ${span(Math.max(0, Date.parse(asOf) - Date.parse(safeAt)))} old`]
   const trouble = unprotected === undefined ? [] : [unprotected === 'late' ? 'late' : 'protection paused']

@@ -15,6 +15,7 @@ import { isCommand } from '../../../vm/check-text.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { cleanUpDrill, drillName, passedText, watchDrillVm } from '../../backups/drill.ts'
+import { keepReads } from '../../early-starts/drill-reads.ts'
 import { createFrom } from '../../points/copy.ts'
 import type { Plan, Step } from './plan.ts'
 import { Report } from './report.ts'
@@ -39,9 +40,11 @@ export function* drillSite(context: Context, job: Job, plan: Plan): Routine<JobR
 
 function* checkClone(context: Context, job: Job, report: Report, { point, vm }: Step, id: string): Routine {
   const checks = checksOf(specOf(point))
-  // A guest without checks counts as ready when it starts.
-  const readyMs = checks.length === 0 ? context.ports.clock.nowMs() : undefined
+  const startedMs = context.ports.clock.nowMs()
   const checked = yield* attempt(watchDrillVm(context, job, { id, name: vm.name }, checks))
+  // A guest without checks counts as ready when it starts.
+  const readyMs = checks.length === 0 ? startedMs : context.ports.clock.nowMs()
+  if (checked.ok) yield* keepReads(context, id, vm.id)
   report.add(vm, checked.ok ? ok(passedText(checks)) : checked, readyMs)
 }
 

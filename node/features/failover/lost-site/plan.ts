@@ -35,6 +35,7 @@ import { planMesh } from './mesh-log.ts'
 import { recoveredVms } from './recovered.ts'
 import { findRemains, type KnownVm, type Remains } from './remains.ts'
 import { whySealed } from './secrets.ts'
+import { fromAfar } from '../../early-starts/early-points.ts'
 import type { Context } from '../context.ts'
 import { cheapestFirst } from '../../../../protocols/causes.ts'
 
@@ -144,7 +145,16 @@ function* planOf(
       dependsOn: old.dependsOn.map((each) => names.get(each) ?? each),
     })
     const lostMs = Math.max(0, Math.round((lastMs ?? ports.clock.wallMs()) - point.atMs))
-    const vm = { ...NO_PLAN, id, name, as, start, point: view, lostMs }
+    const vm = {
+      ...NO_PLAN,
+      id,
+      name,
+      as,
+      start,
+      point: view,
+      lostMs,
+      ...fromAfar(context, config.identity.site, holders, view.bytes),
+    }
     // Secrets that cannot be opened fail only a drill. A real recovery goes ahead, because `vm seal` needs the VM at a
     // site that answers.
     if (sealed !== undefined && order.drill)

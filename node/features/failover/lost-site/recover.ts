@@ -27,8 +27,9 @@ import { connectedOf, findTarget, hostAsleep, uniqueNameOf } from '../../../tool
 import { claimMachine } from '../../../toolkit/resolver.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { recoveredFrom } from '../../moves/host/former-home.ts'
+import { completeness, fetchForStart, whyNotEarly } from '../../early-starts/early-points.ts'
 import { findPoint } from '../../points/catalog.ts'
-import { describePoint, fetchPoint, startedHere, untilStarted } from '../../points/point-jobs.ts'
+import { describePoint, startedHere, untilStarted } from '../../points/point-jobs.ts'
 import { originOf } from '../../points/restore.ts'
 import { drillSite } from './drill.ts'
 import { planMesh, recoverMesh, recoverMeshHere, whyLimited } from './mesh-log.ts'
@@ -52,6 +53,8 @@ export const SITE_RECOVERY = {
     const order = yield* atTarget(context, call)
     const { drill, site } = order
     refuseIf(lacksRole(context, 'site recover', 'operator', site.id))
+    const { early } = call.params
+    refuseIf(whyNotEarly(context, early))
     const plan = yield* planRecovery(context, order)
     refuseIf(plan.first)
     if (!drill) refuseIf(agreement.mesh.lacks(PAIRS))
@@ -68,7 +71,7 @@ export const SITE_RECOVERY = {
     if (running !== undefined) return { job: running.id }
     if (drill) return yield* startJob(context, terms, (job) => drillSite(context, job, plan))
     yield* giveUpSite(context, site.id)
-    return yield* startJob(context, terms, (job) => recoverAll(context, job, order, plan))
+    return yield* startJob(context, terms, (job) => recoverAll(context, job, { from: site.id, early }, plan))
   },
 
   *'site.recover.mesh'(context, call) {
@@ -98,7 +101,7 @@ export const SITE_RECOVERY = {
   *'recovery.take'(context, { params }) {
     const found = yield* findPoint(context, params.name, params)
     return yield* startJob(context, { kind: 'failover', subject: specOf(params).name }, function* (job) {
-      const point = yield* fetchPoint(context, job, found)
+      const point = yield* fetchForStart(context, job, found, params.early)
       if (context.border.isClosed) yield* invite(context, point.vm)
       // Checks that the VM does not already run, because another command may have brought it back since the site's
       // recovery was planned.
@@ -129,23 +132,28 @@ function* atTarget(
   return yield* passTo(context, peer, withParams(call, { to: host ?? to }), PLAN_MS)
 }
 
-function* recoverAll(context: Context, job: Job, { site }: Order, plan: Plan): Routine<JobResult> {
+type Terms = Pick<Params<'recovery.take'>, 'early' | 'from'>
+
+function* recoverAll(context: Context, job: Job, terms: Terms, plan: Plan): Routine<JobResult> {
   const report = new Report(context, job, plan)
   for (const step of plan.steps) {
     if (job.signal.aborted) break
-    report.add(step.vm, yield* attempt(recoverVm(context, job, site.id, step)))
+    report.add(step.vm, yield* attempt(recoverVm(context, job, terms, step)))
   }
   return report.conclude()
 }
 
 /** Has a VM's new host recover the VM, and returns the VM's resulting state as text for the report. */
-function* recoverVm(context: Context, job: Job, from: string, { point, spec, vm }: Step): Routine<string> {
+function* recoverVm(context: Context, job: Job, terms: Terms, { point, spec, vm }: Step): Routine<string> {
   const { id: name, lostMs, start, toId } = vm
-  const params = { name, from, point: point.id, spec, start, lostMs: lostMs ?? 0 }
+  const params = { ...terms, name, point: point.id, spec, start, lostMs: lostMs ?? 0 }
   job.phase('starting')
   const started = yield* ask(context, toId, 'recovery.take', params, { timeoutMs: PLAN_MS })
-  yield* awaitJob(context, job, toId, started.job)
-  return start ? 'runs' : 'is stopped, as it was'
+  const { incomplete, notEarly } = yield* awaitJob(context, job, toId, started.job)
+  const state = start ? 'runs' : 'is stopped, as it was'
+  return [state, incomplete, notEarly && `it did not start early, because ${notEarly}`]
+    .filter(Boolean)
+    .join('; ')
 }
 
 function* take(context: Context, job: Job, point: Point, order: Params<'recovery.take'>): Routine<JobResult> {
@@ -190,6 +198,6 @@ function* take(context: Context, job: Job, point: Point, order: Params<'recovery
     const started = startedHere(context, { id: vm, name }, job.id)
     // The job also waits for the site's log, which records the VM only after its host has it.
     if (started === undefined || agreement.site.state.vms[vm] === undefined) return undefined
-    return { ...describePoint(point), ...started }
+    return { ...describePoint(point), ...started, ...completeness(context, vm, point) }
   })
 }

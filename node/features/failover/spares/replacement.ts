@@ -185,12 +185,12 @@ function* bringBack(context: Context, job: Job, spare: Joined, { fleet, id }: Vm
   const plan = atSpare.ok ? atSpare.value : yield* askHere(context, 'vm.failover.plan', { name: id })
   if (plan.mode === 'fork')
     refuse({ code: 'NO_LEADER', group: siteGroupOf({ siteName: spare.site }), afterMs: 0 })
-  const order = { name: id, point: plan.point.id, to: plan.toId, force: true }
+  const order = { name: id, point: plan.point.id, to: plan.toId, force: true, early: spare.early }
   yield* awaitJob(context, job, plan.toId, (yield* askHere(context, 'vm.failover', order)).job)
 }
 
 /** Makes a new VM from the replica of a VM that the site's empty log lacks, and returns its name if one was made. */
-function* fork(context: Context, job: Job, { peer }: Joined, vm: VmId): Routine<string[]> {
+function* fork(context: Context, job: Job, { early, peer }: Joined, vm: VmId): Routine<string[]> {
   const { state } = context.agreement.mesh
   // A limited site can write this list, so it must not get another site's VM through the rights of the mesh's leader.
   if (homeOf(state, vm).site !== state.peers[peer]?.site) return []
@@ -198,7 +198,12 @@ function* fork(context: Context, job: Job, { peer }: Joined, vm: VmId): Routine<
   const plan = yield* attempt(askHere(context, 'vm.failover.plan', order))
   if (!plan.ok && plan.failure.code === 'TWIN_RUNS') return []
   const { as } = must(plan)
-  yield* awaitJob(context, job, peer, (yield* askHere(context, 'vm.failover', { ...order, force: true })).job)
+  yield* awaitJob(
+    context,
+    job,
+    peer,
+    (yield* askHere(context, 'vm.failover', { ...order, force: true, early })).job,
+  )
   return [as]
 }
 

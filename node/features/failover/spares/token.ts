@@ -23,6 +23,7 @@ import {
   uniqueNameOf,
 } from '../../../toolkit/lookup.ts'
 import { lacksRole } from '../../../toolkit/own-rights.ts'
+import { fromAfar, whyNotEarly } from '../../early-starts/early-points.ts'
 import { createJoinToken } from '../../mesh/join-tokens.ts'
 import { findHolders, possibleHolders } from '../../mesh/log-holders.ts'
 import { showPeer } from '../../mesh/show.ts'
@@ -35,12 +36,13 @@ type Held = Omit<Answer<'spare.survey'>, 'isLed'> & { readonly hasNoLog?: true }
 type Fate = Answer<'token.create-spare'>['vms'][number]
 
 export const SPARE_TOKENS = {
-  *'token.create-spare'(context, { params: { dryRun, force, name, ...order } }) {
+  *'token.create-spare'(context, { params: { dryRun, early, force, name, ...order } }) {
     refuseIf(lacksRole(context, 'a token for a spare', 'admin'))
     yield* catchUp(context, 'mesh')
     const present = findPeer(context, name)
     const host: FoundHost = present.ok ? present.value : must(findHosts(context, name))[0]
     checkReplaceable(context, host)
+    refuseIf(whyNotEarly(context, early))
     const { hasNoLog, labels, vms, volumes } = yield* findHeld(context, host)
     const fates = yield* parallel(vms, (vm) => findFate(context, host, vm))
     const isAlone = peersOfSite(context.agreement.mesh.state, host.siteId).every((id) => id === host.id)
@@ -62,6 +64,7 @@ export const SPARE_TOKENS = {
     const forks = hasNoLog && vms.flatMap(({ id }, at) => (fates[at]?.how === 'point' ? id : []))
     const spare = {
       ...(forks && { forks }),
+      ...(early && { early }),
       host: host.id,
       labels: host.removal?.labels ?? labels,
       vms: vms.length,
@@ -134,7 +137,13 @@ function* findFate(context: Context, host: FoundHost, vm: Held['vms'][number]): 
     return { name, how: isGone ? 'anew' : 'none', at: null, lostMs: null, hasBackups }
   }
   const lostMs = Math.max(0, Math.round(lastHeardMs(context, host) - point.atMs))
-  return { name, how: 'point', at: new Date(point.atMs).toISOString(), lostMs, hasBackups }
+  const remote = fromAfar(
+    context,
+    host.siteId,
+    point.holders.map(({ peer }) => peer),
+    point.bytes,
+  )
+  return { name, how: 'point', at: new Date(point.atMs).toISOString(), lostMs, hasBackups, ...remote }
 }
 
 /** Returns the latest time until which the host is known to have been in the mesh. */

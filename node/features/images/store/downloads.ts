@@ -160,6 +160,11 @@ export class Downloads {
     return [...this.#pulls].flat().flatMap(({ image, like }) => (like === undefined ? [] : [image]))
   }
 
+  /** Fetches these chunks of a running download before all others, because a guest waits for them. */
+  hurry(image: ImageId, indexes: readonly number[]): void {
+    this.#swarm.hurry(image, indexes)
+  }
+
   /** Tells the swarm that the store has lost chunks of this image. */
   damaged(image: ImageId): void {
     this.#swarm.damaged(image)

@@ -1,6 +1,6 @@
 /**
  * Decides which images stay on this peer. It combines the parts that do the work: what refers to an image
- * (references.ts, pins.ts), which other peers hold it (remote-copies.ts), what deletes images (pruning.ts,
+ * (references.ts, pins.ts, holds.ts), which other peers hold it (remote-copies.ts), what deletes images (pruning.ts,
  * kept-copies.ts, garbage-collection.ts), the limit of their size (quota.ts, short-room.ts), and their repair
  * (damaged-images.ts, store-maintenance.ts).
  */
@@ -28,6 +28,8 @@ import type { Vms } from '../../../reconcile/vms.ts'
 import { DamagedImages } from './damaged-images.ts'
 import { GarbageCollection } from './garbage-collection.ts'
 import { HeldImages } from './held-images.ts'
+import { Holds } from './holds.ts'
+import { IncompleteImages } from './incomplete-images.ts'
 import { KeptCopies } from './kept-copies.ts'
 import { Pins } from './pins.ts'
 import { deleteImage, Pruning, type SparePoints } from './pruning.ts'
@@ -59,7 +61,7 @@ type Ports = {
   readonly counts: Counters
   readonly directory: Directory
   readonly disks: Disks
-  readonly downloads: Pick<Downloads, 'damaged' | 'pull'>
+  readonly downloads: Pick<Downloads, 'damaged' | 'download' | 'hurry' | 'pull'>
   readonly events: Events
   readonly gateway: Gateway
   readonly host: Pick<HostFacts, 'disk' | 'storeDisk' | 'measureStoreDisk'>
@@ -67,6 +69,8 @@ type Ports = {
   readonly store: Store
   /** Returns the reachable peers. */
   reached(): PeerId[]
+  /** Called when an image on which a guest has started early is complete. */
+  changed(): void
 }
 
 /** The other parts of the peer, which tell what refers to images and whether all references are known. */
@@ -89,6 +93,8 @@ type Sources = {
 
 export class Retention {
   readonly pins: Pins
+  readonly holds: Holds
+  readonly incomplete: IncompleteImages
   readonly held: HeldImages
   readonly remoteCopies: RemoteCopies
   readonly garbage: GarbageCollection
@@ -114,6 +120,7 @@ export class Retention {
     this.#ports = ports
     this.#sources = sources
     this.pins = new Pins(ports.store)
+    this.holds = new Holds(ports.store)
     this.held = new HeldImages(ports)
     this.remoteCopies = new RemoteCopies(ports, rpc)
     this.garbage = new GarbageCollection(ports)
@@ -127,6 +134,12 @@ export class Retention {
       ports.host.storeDisk?.() ?? ports.host.disk()
     const measureDisk = ports.host.measureStoreDisk ?? ((done) => done())
     this.quota = new StorageQuota({ ...ports, disk, measureDisk, quota }, this.keptCopies, this.garbage)
+    this.incomplete = new IncompleteImages({
+      ...ports,
+      quota: this.quota,
+      isNeeded: (image) => this.isNeeded(image),
+      completed: () => ports.changed(),
+    })
     const imageDamaged = (image: ImageId): void => {
       this.held.forget(image)
       ports.downloads.damaged(image)
@@ -143,6 +156,7 @@ export class Retention {
       discard: (images) => this.discard(images),
       freeSpace: (done) => garbage.freeSpace(done),
       imagesByOwner: (isOwn) => this.#imagesByOwner(isOwn),
+      incomplete: this.incomplete,
     })
   }
 
@@ -168,6 +182,11 @@ export class Retention {
       const imageName = (image: ImageId): string => this.#facts.imageName(image)
       return { vms: own, points: points(), owners: this.references(), imageName }
     })
+  }
+
+  /** Whether anything on this peer refers to the image, or may do so. */
+  isNeeded(image: ImageId): boolean {
+    return this.references().has(image) || this.#whyUnknown() !== undefined
   }
 
   use(...images: ImageId[]): Use {
@@ -252,7 +271,9 @@ export class Retention {
 
   #imagesByOwner(isOwn: (vm: VmId) => boolean): ImagesByOwner {
     const { imagesOfVms } = this.#sources()
-    const ofNoVm = this.#allReferences().filter(({ kind }) => ['pin', 'fleet', 'volume'].includes(kind))
+    const ofNoVm = this.#allReferences().filter(({ kind }) =>
+      ['pin', 'fleet', 'volume', 'hold'].includes(kind),
+    )
     const others = [
       ...imagesOfVms((vm) => !isOwn(vm)),
       ...this.#namedImages(),
@@ -277,6 +298,7 @@ export class Retention {
       ...this.#owners.flatMap((owner) => owner()),
       ...this.#ports.disks.keptCopies().map(keptReference),
       { kind: 'pin', images: this.pins.list().map(({ image }) => image) },
+      ...this.holds.references(),
       { kind: 'use', images: [...this.#uses].flat() },
     ]
   }

@@ -4,6 +4,7 @@
  */
 import type { VmView } from '../../../rpc/views.ts'
 import { copyFaultOf } from '../../../vm/copy-advice.ts'
+import { describeIncomplete } from '../../../vm/incomplete.ts'
 import { machineOf } from '../../../vm/twins.ts'
 import { DOCTOR, forHostDisks } from './host-remedies.ts'
 import { lostDiskOf } from './lost-data.ts'
@@ -33,6 +34,10 @@ import { advise } from './advice.ts'
 const PASSING: ReadonlySet<string> = new Set(['starting', 'stopping', 'fetching'])
 
 const isOnFullDisk = (vm: VmView): boolean => isPausedBy(vm, 'disk-full')
+
+/** Whether a VM that has started early gets no more of its data. */
+const isStarved = (vm: VmView): boolean =>
+  vm.incomplete !== undefined && (vm.incomplete.stalled !== undefined || isPausedBy(vm, 'no-data'))
 
 const resume = (vms: Cases<VmView>): string[] => vmCommand('resume', vms)
 
@@ -115,6 +120,7 @@ export const VM_ROWS = {
     of: ({ vms }) =>
       vms
         .filter((vm) => isPaused(vm) && !isLost(vm) && vm.why !== '' && !isPausedBy(vm, 'operator'))
+        .filter((vm) => !isStarved(vm))
         // The first VM decides the advice, so a VM that needs a command comes before a VM that resumes by itself.
         .toSorted((a, b) => Number(isOnFullDisk(a)) - Number(isOnFullDisk(b))),
     title: vmsThat('is paused', 'are paused'),
@@ -126,6 +132,15 @@ export const VM_ROWS = {
     next: (vms) => (isOnFullDisk(vms[0]) ? ['godwit', 'df'] : resume(vms)),
     does: ([vm]) => (isOnFullDisk(vm) ? 'see what takes the room' : 'let it go on, once that is repaired'),
   }),
+  'starved-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => isStarved(vm) && !isLost(vm)),
+    title: vmsThat('is waiting for data', 'are waiting for data'),
+    text: ([vm]) =>
+      `${completenessOf(vm)} The guest is paused whenever it reads what is missing, and goes on by itself. Its writes exist only on ${vm.host}.`,
+    next: () => ['godwit', 'peer', 'list'],
+    does: () => 'see which peer with its data does not answer',
+  }),
   'running-twins': row<readonly [VmView, VmView]>({
     level: 'act',
     of: runningTwins,
@@ -134,6 +149,14 @@ export const VM_ROWS = {
       `${placeOf(newer)} was made by a failover or from a backup to replace ${placeOf(older)}. They have the same MAC addresses, and each has data that the other lacks.${others.length === 0 ? '' : ` Other twins run too: ${placesOf(others.flat())}.`}`,
     next: ([[older]]) => ['godwit', 'vm', 'stop', placeOf(older)],
     does: () => 'stop the older one, which keeps its disks; or stop the other',
+  }),
+  'incomplete-vm': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter((vm) => vm.incomplete !== undefined && !isStarved(vm) && !isLost(vm)),
+    title: vmsThat('is not complete yet', 'are not complete yet'),
+    text: ([vm]) => `${completenessOf(vm)} Until then it has no protection: no replica, standby or backup.`,
+    next: ([vm]) => ['godwit', 'wait', placeOf(vm), '--for', 'complete'],
+    does: () => 'wait until its disks have arrived',
   }),
   'paused-vm': row<VmView>({
     level: 'watch',
@@ -190,6 +213,9 @@ function forSlow(vm: VmView, known: Known): Remedy {
   const general = { next: vmCommand('show', [vm]), does: 'see the step and the host' }
   return advise('slow', vm.cause, vm, known) ?? general
 }
+
+const completenessOf = (vm: VmView): string =>
+  `${placeOf(vm)} has started early: ${vm.incomplete ? describeIncomplete(vm.incomplete) : ''}.`
 
 function illnessOf([vm]: Cases<VmView>): string {
   const { restarts = 0, why = '' } = vm.health ?? {}

@@ -12,7 +12,7 @@ import type { Clock } from '../../../../protocols/clock.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
 import { type ImageId, newUlid, type VmId } from '../../../../protocols/ids.ts'
-import { type Done, must, refuse } from '../../../../protocols/outcome.ts'
+import { type Done, must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import {
   attachedTo,
   type Cause,
@@ -30,6 +30,7 @@ import { asRunning } from '../../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { UserDataFiles } from '../../../vm/user-data-files.ts'
+import type { IncompleteImages } from '../../images/store/incomplete-images.ts'
 import type { Reservation } from '../../images/store/quota.ts'
 import { readManifest } from '../../images/store/stored-chunks.ts'
 import { readBytes, restoreUserData, storeBytes, type Stores } from './attachments.ts'
@@ -53,6 +54,7 @@ export type CapturerPorts = Stores & {
   /** Provides the VM's user data with its secrets sealed so that the holders of its replicas can open them. */
   forReplicas(vm: VmId, userData: string, done: Done<string>): void
   readonly isDamaged: (image: ImageId) => boolean
+  readonly incomplete: Pick<IncompleteImages, 'has' | 'refusal'>
   /**
    * Returns whether all peers that may receive or read a recovery point of this peer support points that are stored as
    * deltas.
@@ -107,6 +109,7 @@ export class Capturer {
     const { clock, dice, drivers, vms } = this.#ports
     const grant = vms.grantOf(vm) ?? refuse({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' })
     const { epoch, name } = grant
+    refuseIf(drivers.whyNotCaptured(vm))
     if (this.#inProgress.has(vm)) refuse({ code: 'BUSY', vm: name, by: 'another recovery point' })
     this.#inProgress.add(vm)
     let room: Reservation | undefined
@@ -181,6 +184,7 @@ export class Capturer {
    */
   *captureKept(copy: KeptCopy, record: NonNullable<KeptCopy['point']> & { id: string }): Routine<Point> {
     const { name, vm } = copy
+    refuseIf(this.#ports.incomplete.refusal(record.name, copy.neededImages))
     const room = yield* this.#reserveRoom(record.name)
     try {
       const captured = yield* waitFor<{ disks: DiskState; variables: Variables; writtenAtMs?: number }>(
@@ -206,16 +210,15 @@ export class Capturer {
     const { clock } = this.#ports
     const { disks, epoch, name, spec, vm } = grant
     const { id } = origin
-    // The point's lineage (its list of ancestors) must not be empty, because an empty lineage would be inherited from
-    // the previous epoch, from which this state does not descend.
-    const lineage = origin.lineage.length === 0 ? [id] : origin.lineage
+    const lineage = lineageFrom(origin)
     const atMs = Math.round(clock.wallMs())
     const draft = { id, vm, name, epoch, atMs, cause: 'restore', guest: 'off', spec, disks, lineage } as const
     const { resumeFrom } = this.#ports.drivers.of(vm)
     const saved = origin.memory && { image: origin.memory.image, spec }
     if (resumeFrom !== undefined) yield* waitFor((done) => resumeFrom(vm, saved, done))
     yield* restoreUserData(this.#ports, vm, origin.userData)
-    if (!this.#holdings.has(vm, id)) {
+    // After an early start that point is left out, because this host must not offer a point of which it lacks a part.
+    if (!this.#holdings.has(vm, id) && !disks.some(({ image }) => this.#ports.incomplete.has(image))) {
       const attached = attachedTo(withoutMemory(origin))
       yield* this.#hold({ ...draft, ...attached }, { role: 'own', keepMs: RESTORE_KEEP_MS })
     }
@@ -254,9 +257,10 @@ export class Capturer {
 
   *#hold(draft: Draft, terms: HoldingOptions): Routine<Point> {
     const { lineage, number } = this.#holdings.nextPlace(draft.vm, draft.epoch)
-    const addresses = this.#ports.vms.grantOf(draft.vm)?.addresses
+    const { addresses, epoch = draft.epoch, origin } = this.#ports.vms.grantOf(draft.vm) ?? {}
+    const isFirstOfEarly = origin?.early === true && number === 1 && compareEpochs(epoch, draft.epoch) === 0
     const point = {
-      lineage,
+      lineage: isFirstOfEarly ? lineageFrom(origin) : lineage,
       ...(addresses && { addresses }),
       ...draft,
       disks: sized(draft.disks),
@@ -294,6 +298,12 @@ function partsOf({ engine, isFrozen, memory }: Taken, spec: string, started = sp
     spec: writeSpec(asRunning(specOf({ spec }), specOf({ spec: started }))),
   }
 }
+
+/**
+ * Returns the lineage (the list of ancestors) of the state that disks were made from. It must not be empty, because an
+ * empty lineage would be inherited from the previous epoch, from which this state does not descend.
+ */
+const lineageFrom = ({ id, lineage }: Origin): Point['lineage'] => (lineage.length === 0 ? [id] : lineage)
 
 function chainsAndStep(disks: readonly CapturedDisk[], before: Point): Pick<Point, 'chains' | 'step'> {
   const deltas = disks.flatMap(({ delta, image }, slot) =>

@@ -33,6 +33,7 @@ import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
 import { holdersFor, pointRuleOf, replicationOf } from '../../../state/replica-targets.ts'
 import { type Turned, turnedRule } from '../../../state/turned-rule.ts'
 import { standbyOf } from '../../../state/pair-status.ts'
+import { ReadOrders } from './read-orders.ts'
 import { Resolver } from './resolver.ts'
 import { FAST_DISKS } from '../../../../protocols/features.ts'
 import { Schedule } from './schedule.ts'
@@ -78,6 +79,7 @@ export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
   delayMs: 30_000,
   *run({ points, vms }) {
     const held = points.holdings.vms()
+    points.readOrders.forgetUnheld()
     if (vms.isStarted) points.holdings.forgetDeleted((vm) => vms.grantOf(vm) === undefined)
     if (!vms.isStarted || held.length === 0) return
     points.holdings.saveUptime()
@@ -87,6 +89,7 @@ export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
 
 export class Points {
   readonly holdings: Holdings
+  readonly readOrders: ReadOrders
   readonly capturer: Capturer
   readonly resolver: Resolver
   readonly schedule: Schedule
@@ -99,6 +102,7 @@ export class Points {
   constructor(ports: Ports) {
     this.#ports = ports
     this.holdings = new Holdings(ports)
+    this.readOrders = new ReadOrders(ports.store, this.holdings)
     const revisionOf: CapturerPorts['revisionOf'] = (vm) => {
       const grant = ports.vms.grantOf(vm)
       const place = grant && (membershipOf(grant) ?? membershipIn(ports.agreement.site.state, vm))

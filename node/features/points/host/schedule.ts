@@ -84,6 +84,9 @@ export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { upda
     },
   }
 
+/** The failures of a capture that end by themselves. The capture is tried again soon, and nothing is reported. */
+const PASSING: ReadonlySet<string> = new Set(['BUSY', 'VM_INCOMPLETE'])
+
 export class Schedule {
   /** The VMs whose recovery point is being made, each with the capture of its disks that is in progress. */
   readonly running = new Map<VmId, Capture & { readonly beganMs: number }>()
@@ -171,7 +174,7 @@ export class Schedule {
         if (turn.failure !== undefined) events.record('protection-resumed', { vm, name })
         const isUnchanged = outcome.value.guest === 'off'
         Object.assign(turn, { lastMs: beganMs, failures: 0, failure: undefined, isUnchanged })
-      } else if (outcome.failure.code !== 'BUSY' && this.#ports.vms.grantOf(vm) !== undefined) {
+      } else if (!PASSING.has(outcome.failure.code) && this.#ports.vms.grantOf(vm) !== undefined) {
         const why = describeFailure(outcome.failure)
         if (turn.failure?.code !== outcome.failure.code) events.record('protection-paused', { vm, name, why })
         turn.failure = outcome.failure

@@ -4,6 +4,7 @@ import { CRASH_STEPS } from './crashes.ts'
 import { DAMAGE_STEPS } from './damage.ts'
 import { DISK_STEPS } from './disks.ts'
 import { DRIVE_STEPS } from './drives.ts'
+import { EARLY_STEPS } from './early-starts.ts'
 import { IMAGE_STEPS } from './images.ts'
 import { MOVE_STEPS } from './moves.ts'
 import { POINT_STEPS } from './points.ts'
@@ -18,6 +19,7 @@ export const STEPS: Steps = {
   ...IMAGE_STEPS,
   ...MOVE_STEPS,
   ...STANDBY_STEPS,
+  ...EARLY_STEPS,
   ...BACKUP_STEPS,
   ...FAULTS,
 }

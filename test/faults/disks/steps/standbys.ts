@@ -57,7 +57,7 @@ async function checkTakenOver(world: World, guest: Guest, by: Host, expected: Ex
  *
  * @returns The time that the replica is not older than.
  */
-async function replicate(world: World, guest: Guest, holder: Host): Promise<number> {
+export async function replicate(world: World, guest: Guest, holder: Host): Promise<number> {
   await unprotect(world, guest)
   await world.type(`vm protect ${guest.id} --replica ${holder.name} --rpo 15s --keep 1m`, guest.host)
   await mergeUntil(world, guest, 'merged')

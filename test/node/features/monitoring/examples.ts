@@ -226,6 +226,16 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     vmWith({ state: 'starting', slow: true, why: 'the start of its guest has taken more than 30 s' }),
   ),
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
+  'starved-vm': known(
+    vmWith({
+      state: 'paused',
+      why: 'waiting for data',
+      incomplete: { doneBytes: 2 * 2 ** 30, totalBytes: 20 * 2 ** 30, stalled: 'no holder answers' },
+    }),
+  ),
+  'incomplete-vm': known(
+    vmWith({ incomplete: { doneBytes: 2 * 2 ** 30, totalBytes: 20 * 2 ** 30, leftMs: 3_000_000 } }),
+  ),
   'running-twins': known(
     {},
     {

@@ -77,7 +77,12 @@ export function SitePage() {
         <Notice
           tone="bad"
           action={
-            <ActionButton {...recovery} fields="to map-bridge force recover-mesh" hasPreview isDangerous />
+            <ActionButton
+              {...recovery}
+              fields="to map-bridge force early recover-mesh"
+              hasPreview
+              isDangerous
+            />
           }
         >
           <b>

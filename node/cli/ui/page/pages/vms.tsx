@@ -27,8 +27,8 @@ export function ProtectionPage() {
     backups.toSorted((a, b) => a.at.localeCompare(b.at)).map((backup) => [ownerOf(backup), backup.at]),
   )
   // A VM whose protection fails comes first, and the others follow by their number of copies.
-  const rankOf = ({ backupFault, copy, hasStandby, id, safeAt, unprotected }: Vm): number =>
-    backupFault || unprotected || copy?.isFault
+  const rankOf = ({ backupFault, copy, hasStandby, id, incomplete, safeAt, unprotected }: Vm): number =>
+    backupFault || incomplete || unprotected || copy?.isFault
       ? 0
       : 1 + [hasStandby, safeAt, backedUpAt.get(id)].filter(Boolean).length
   const aged = (at: string | undefined, fault: string | undefined) => {
@@ -51,7 +51,11 @@ export function ProtectionPage() {
           <span class="soft">none known</span>
         ),
     },
-    { title: 'Replica', cell: ({ safeAt, unprotected }) => aged(safeAt, unprotected) },
+    {
+      title: 'Replica',
+      cell: ({ incomplete, safeAt, unprotected }) =>
+        aged(safeAt, incomplete ? 'not complete yet' : unprotected),
+    },
     { title: 'Backup', cell: ({ backupFault, id }) => aged(backedUpAt.get(id), backupFault) },
   ]
   return (

@@ -47,7 +47,7 @@ export const failoverOffer = (vm: Vm): Offer => ({
   label: 'Fail over',
   command: 'vm failover',
   ...forVms([vm]),
-  fields: 'to as force',
+  fields: 'to as force early',
   hasPreview: true,
   isDangerous: true,
 })

@@ -41,7 +41,7 @@ const USUAL_COLUMNS: Column<Vm>[] = [
     cell: (vm) => (
       <>
         <VmState vm={vm} />
-        <small class="below">{vm.why}</small>
+        <small class="below">{vm.why || vm.incomplete}</small>
       </>
     ),
   },

@@ -15,6 +15,9 @@
  * their reads wait. If the process ends after the file is complete, this peer serves the guests that have not switched
  * (base-server.ts).
  *
+ * A guest may also start on an image that is still being downloaded (`Incomplete` in ../../../disks.ts). The process of
+ * such a base depends on this peer for the chunks that arrive (base-feed.ts), so the peer's next start replaces it.
+ *
  * Where there is no room for the file beside the image's chunks, this peer frees the chunks' space as it writes the
  * file, and the guest waits for that (../merging/held-bases.ts).
  *
@@ -39,7 +42,7 @@ import { isListening } from '../../../common/sockets.ts'
 import { idle } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
 import type { HeldBases } from '../merging/held-bases.ts'
-import { type BaseProcess, launchBase, missedSegment } from './base-launch.ts'
+import { type BaseProcess, type Launch, launchBase, missedSegment } from './base-launch.ts'
 
 /** The interval between checks that the process that writes a disk's base file still serves its image. */
 const CHECK_MS = 1_000
@@ -60,6 +63,8 @@ const STALL_MS = 600_000
 const BESIDE_SHARE = 0.25
 
 const PARTIAL = '.writing'
+/** Marks the partial file of a process that was started while its image was incomplete. */
+const FED = '.fed'
 
 export class BaseFiles {
   readonly #folder: string
@@ -74,6 +79,8 @@ export class BaseFiles {
    * undefined if no process was started after all.
    */
   readonly #ahead = new Map<ImageId, Promise<BaseProcess | undefined>>()
+  /** The processes that this peer has started for incomplete images. */
+  readonly #fed = new Map<ImageId, BaseProcess>()
 
   constructor(folder: string, held: HeldBases, isUsed: (image: ImageId) => boolean) {
     this.#folder = folder
@@ -127,7 +134,7 @@ export class BaseFiles {
       // The base file needs twice its size in spare space, because the image's chunks that are still being fetched may
       // take as much as the file.
       if ((await spareBytes(this.#folder)) < (2 + BESIDE_SHARE) * bytes) return undefined
-      const writer = await this.#launch(manifest, true)
+      const writer = await this.#launch(manifest, { isAhead: true })
       await writer.started()
       return writer
     }
@@ -149,17 +156,20 @@ export class BaseFiles {
     // below, finds out whether the image is at fault.
     await ahead?.serve().catch(() => this.#deletePartials(image))
     if (await exists(this.path(image))) return undefined
-    if (!(await this.#isServed(image))) {
+    if (!(await this.#isUsable(image))) {
       // The file is checked again, because its writer process may just have finished it.
       if (await exists(this.path(image))) return undefined
       const manifest = await manifestOf(image, this.#stores)
-      if (dataBytesOf(manifest) <= this.#held.sizes.smallBaseBytes) {
+      const isIncomplete = this.isIncomplete(image)
+      if (dataBytesOf(manifest) <= this.#held.sizes.smallBaseBytes && !isIncomplete) {
         const written = await materialise(manifest, this.#stores.chunks, this.path(image))
         if (!written.ok) throw new GodwitError(written.failure)
         return undefined
       }
       await this.#deletePartials(image)
-      const spare = needsRoom ? (await spareBytes(this.#folder)) / dataBytesOf(manifest) : Infinity
+      // The room for the base of an incomplete image was checked before its download began.
+      const spare =
+        needsRoom && !isIncomplete ? (await spareBytes(this.#folder)) / dataBytesOf(manifest) : Infinity
       if (spare < 1 + BESIDE_SHARE && this.#held.isInPlace) {
         await this.#held.convert(manifest, this.#newPartial(image), this.path(image), onProgress)
         return undefined
@@ -175,7 +185,10 @@ export class BaseFiles {
   async #serve(manifest: Manifest): Promise<void> {
     for (let attempt = 1; ; attempt++) {
       try {
-        return await (await this.#launch(manifest)).serve()
+        const incomplete = this.isIncomplete(manifest.image) ? this.#held.incomplete : undefined
+        const writer = await this.#launch(manifest, { incomplete })
+        if (incomplete !== undefined) this.#fed.set(manifest.image, writer)
+        return await writer.serve()
       } catch (error) {
         if (attempt === LAUNCHES_MAX || !missedSegment(error, this.#stores.chunks)) throw error
         await this.#deletePartials(manifest.image)
@@ -185,9 +198,10 @@ export class BaseFiles {
 
   /**
    * Resolves when the file is complete.
-   * @throws GodwitError as `open`; TIMEOUT when it has not grown for STALL_MS.
+   * @throws GodwitError as `open`; CHUNK_MISSING for an incomplete image; TIMEOUT when it has not grown for STALL_MS.
    */
   async complete(image: ImageId, onProgress: OnProgress): Promise<void> {
+    if (this.isIncomplete(image)) throw new GodwitError({ code: 'CHUNK_MISSING', image, chunks: 1 })
     let last = { bytes: 0, atMs: performance.now() }
     while ((await this.open(image, true, onProgress)) !== undefined) {
       const bytes = await this.bytes(image)
@@ -205,10 +219,27 @@ export class BaseFiles {
 
   /**
    * Whether any process is writing a base file. Such a process reads chunks at the locations that it received at its
-   * start.
+   * start. The process of an incomplete image does not count, because nothing can wait for hours. It is started again
+   * if a chunk has moved.
    */
   get isWriting(): boolean {
-    return this.#watched.size > 0
+    return this.#watched.values().some((image) => !this.isIncomplete(image))
+  }
+
+  /** Whether the image is still being downloaded. */
+  isIncomplete(image: ImageId): boolean {
+    return this.#held.incomplete?.has(image) === true
+  }
+
+  /** Whether a guest's read of an incomplete image would fail again, because its chunks or its server are missing. */
+  lacksData(image: ImageId): boolean {
+    return (
+      this.isIncomplete(image) && (!this.#isFed(image) || this.#held.incomplete?.isAwaited(image) === true)
+    )
+  }
+
+  #isFed(image: ImageId): boolean {
+    return this.#fed.get(image)?.hasEnded() === false
   }
 
   /**
@@ -239,6 +270,7 @@ export class BaseFiles {
   async delete(image: ImageId): Promise<void> {
     const ahead = await this.#takeAhead(image)
     ahead?.kill()
+    this.#fed.delete(image)
     // A writer process ends when its partial file is gone. The final name is deleted afterwards, because the process
     // may have renamed the file meanwhile.
     for (const path of [...(await this.#partials(image)), this.path(image), this.#socket(image)])
@@ -264,8 +296,8 @@ export class BaseFiles {
     for (const partial of await this.#partials(image)) await rm(partial, { force: true })
   }
 
-  #newPartial(image: ImageId): string {
-    return join(this.#folder, `${image}.${randomUUID()}${PARTIAL}`)
+  #newPartial(image: ImageId, mark = ''): string {
+    return join(this.#folder, `${image}.${randomUUID()}${mark}${PARTIAL}`)
   }
 
   #socket(image: ImageId): string {
@@ -281,7 +313,7 @@ export class BaseFiles {
       while (!(await exists(this.path(image)))) {
         await idle(waitMs)
         // If the folder is unreadable, the wait for the base file continues, and the check is retried.
-        if (await this.#isServed(image).catch(() => false)) {
+        if (await this.#isUsable(image).catch(() => false)) {
           waitMs = CHECK_MS
           continue
         }
@@ -291,7 +323,16 @@ export class BaseFiles {
         await this.open(image, false).catch(() => {})
       }
     }
-    void watch().finally(() => this.#watched.delete(image))
+    void watch().finally(() => {
+      this.#watched.delete(image)
+      if (!this.isIncomplete(image)) this.#fed.delete(image)
+    })
+  }
+
+  /** Whether the image has a process that will finish its file. A process that an earlier peer has fed never does. */
+  async #isUsable(image: ImageId): Promise<boolean> {
+    const wasFed = (await this.#partials(image)).some((path) => path.endsWith(FED + PARTIAL))
+    return (this.#isFed(image) || !wasFed) && this.#isServed(image)
   }
 
   async #isServed(image: ImageId): Promise<boolean> {
@@ -300,13 +341,13 @@ export class BaseFiles {
     return isListening(this.#socket(image))
   }
 
-  #launch(manifest: Manifest, isAhead = false): Promise<BaseProcess> {
+  #launch(manifest: Manifest, kind: Pick<Launch, 'incomplete' | 'isAhead'>): Promise<BaseProcess> {
     const { image } = manifest
     return launchBase(manifest, this.#stores.chunks, {
-      partial: this.#newPartial(image),
+      partial: this.#newPartial(image, kind.incomplete && FED),
       path: this.path(image),
       socket: this.#socket(image),
-      isAhead,
+      ...kind,
       isServed: () => this.#isServed(image),
     })
   }

@@ -8,11 +8,13 @@ import { pipeline } from 'node:stream/promises'
 import { type Failure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import type { Order } from '../../../../../storage/files/bases/base-process.ts'
 import type { FileChunkStore } from '../../../../../storage/files/chunks/chunk-store.ts'
-import { placesOf } from '../../../../../storage/files/chunks/frame-places.ts'
+import { contentMapOf, placesOf } from '../../../../../storage/files/chunks/frame-places.ts'
 import { exists } from '../../../../../storage/files/system/durable.ts'
 import { compiledCode } from '../../../../../storage/files/workers/compiled-code.ts'
 import type { Manifest } from '../../../../../storage/images/manifest.ts'
 import { idle, poll } from '../../../common/waits.ts'
+import type { Incomplete } from '../../../disks.ts'
+import { feedBase } from './base-feed.ts'
 
 /** The timeout for the writer process to start, which may take seconds on a small, busy host. */
 const START_MS = 15_000
@@ -27,10 +29,14 @@ const PROGRAM = join(
   `../../../../../storage/files/bases/base-process${extname(import.meta.filename)}`,
 )
 
-type Launch = Pick<Order, 'partial' | 'path' | 'socket' | 'isAhead'> & {
+export type Launch = Pick<Order, 'partial' | 'path' | 'socket' | 'isAhead'> & {
   /** Returns whether the process that writes the base file answers at its NBD socket. */
   readonly isServed: () => Promise<boolean>
+  /** Given if the image is still being downloaded. The process then learns each chunk's location when it arrives. */
+  readonly incomplete?: Incomplete | undefined
 }
+
+type Pipes = [input: Socket, misses: Socket | null, errors: Socket, ahead: Socket | null]
 
 export type BaseProcess = {
   /**
@@ -45,12 +51,13 @@ export type BaseProcess = {
    */
   serve(): Promise<void>
   kill(): void
+  hasEnded(): boolean
 }
 
 export async function launchBase(
   manifest: Manifest,
   chunks: FileChunkStore,
-  { isServed, ...files }: Launch,
+  { incomplete, isServed, ...files }: Launch,
 ): Promise<BaseProcess> {
   const { image, bytes, chunkBytes, hashes } = manifest
   const { folder: segments, keys } = chunks.segmentFiles
@@ -59,6 +66,7 @@ export async function launchBase(
     bytes,
     chunkBytes,
     content: hashes.runs.content,
+    ...(incomplete && { contentMap: (await contentMapOf(manifest)).toString('base64') }),
     segments,
     keys: [...keys.byId.values()].map(({ id, key }) => ({ id, key: Buffer.from(key).toString('hex') })),
     held: chunks.files.folders(),
@@ -66,12 +74,12 @@ export async function launchBase(
   await mkdir(dirname(order.socket), { recursive: true, mode: 0o700 })
   const child = spawn(process.execPath, ['--max-semi-space-size=2', PROGRAM], {
     detached: true,
-    stdio: ['pipe', 'ignore', 'pipe', order.isAhead === true ? 'pipe' : 'ignore'],
+    stdio: ['pipe', incomplete ? 'pipe' : 'ignore', 'pipe', order.isAhead === true ? 'pipe' : 'ignore'],
     cwd: '/',
     env: { ...process.env, ...compiledCode() },
   })
-  const [input, , errors, ahead] = child.stdio as unknown as [Socket, null, Socket, Socket | null]
-  for (const each of [child, input, errors, ahead]) each?.unref()
+  const [input, misses, errors, ahead] = child.stdio as unknown as Pipes
+  for (const each of [child, input, misses, errors, ahead]) each?.unref()
   let failure: Failure | undefined
   let message = ''
   child.on('error', (error) => (failure = failureOf(error)))
@@ -106,9 +114,13 @@ export async function launchBase(
   return {
     started,
     kill,
+    hasEnded: () => child.exitCode !== null || child.signalCode !== null,
     async serve() {
       // The lookup begins only when the process runs, so that it opens the segments right after they were looked up.
       await started()
+      // If the feed fails, the process is killed, so that another process takes its place.
+      if (incomplete && misses)
+        return void feedBase(manifest, chunks, incomplete, { input, misses }).catch(kill)
       await Promise.race([tell(placesOf(manifest, chunks), input), idle(PLACES_MS)])
       check()
     },

@@ -17,6 +17,9 @@ import type { QemuMachine, ServedDisk } from '../../machine.ts'
 import type { Qmp } from '../../qmp.ts'
 import { isListening } from '../../../common/sockets.ts'
 
+/** How long after a disk's switch to its file an error may still come from a read of the socket. */
+const LATE_ERROR_MS = 30_000
+
 export const servedAmong = (disks: QemuMachine['disks']): ServedDisk[] =>
   disks.flatMap(({ served }, index) => (served === undefined ? [] : [{ index, ...served }]))
 
@@ -26,6 +29,8 @@ export class ServedDisks {
   readonly #disks: Set<ServedDisk>
   /** The functions that close the NBD servers in this process, by socket path. */
   readonly #servers = new Map<string, () => void>()
+  /** The time until which a failed read may mean that data had not been downloaded. */
+  #earlyUntilMs = 0
 
   constructor({ served = [], confinement }: MachineRecord) {
     this.#confinement = confinement
@@ -37,6 +42,16 @@ export class ServedDisks {
   /** Whether all disks read their base file directly, and no longer over NBD from the process that writes it. */
   get haveSwitched(): boolean {
     return this.#disks.size === 0
+  }
+
+  /** The bases on which the guest has started before their images were complete, and which it reads from a socket. */
+  get earlyBases(): string[] {
+    return [...this.#disks].flatMap(({ base, mode }) => (mode === 'early' ? base : []))
+  }
+
+  /** Whether a disk error may mean that the guest has read data that had not been downloaded. */
+  get mayLackData(): boolean {
+    return this.earlyBases.length > 0 || performance.now() < this.#earlyUntilMs
   }
 
   /**
@@ -62,9 +77,12 @@ export class ServedDisks {
    */
   async switch(qmp: Qmp): Promise<void> {
     for (const disk of this.#disks) {
-      if (!(await exists(disk.base))) continue
+      // A recording has ended once `serve` has taken its socket over.
+      const isRecorded = disk.mode === 'recorded' && !this.#servers.has(disk.socket)
+      if (isRecorded || !(await exists(disk.base))) continue
       if (this.#confinement !== undefined) await lendBase(this.#confinement, disk)
       await switchToFile(qmp, disk)
+      if (disk.mode === 'early') this.#earlyUntilMs = performance.now() + LATE_ERROR_MS
       this.#disks.delete(disk)
     }
     if (this.#disks.size === 0) this.close()

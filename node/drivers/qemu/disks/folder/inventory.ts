@@ -114,7 +114,7 @@ export class Inventory {
       folder: this.pathOf('vms'),
       stores,
       work: this.work,
-      bases: () => this.usedBases(),
+      bases: () => this.usedBases().filter((image) => !this.bases.isIncomplete(image)),
       openBase: (image, vm) => this.openBase(vm, image),
       // No base (backing) file is written in advance for an incoming move while a disks.json is unreadable. Bases are
       // not deleted then, so a cancelled move would leave the writer process behind.

@@ -75,7 +75,8 @@ export async function prepare(
   await here.upkeep.measure(here.setOf('vms', vm))
   return (here.vms.get(vm) ?? []).map(({ image }, index) => {
     const socket = sockets[index]
-    const served = socket === undefined ? {} : { served: { socket, base: here.bases.path(image) } }
+    const mode = here.bases.isIncomplete(image) && ({ mode: 'early' } as const)
+    const served = socket === undefined ? {} : { served: { socket, base: here.bases.path(image), ...mode } }
     return { path: diskPath(folder, index), format: 'qcow2', ...served }
   })
 }

@@ -82,6 +82,11 @@ export class HeldBases {
     this.#access = access
   }
 
+  /** The images that are still being downloaded while guests run on them. They are unknown until `follow` is called. */
+  get incomplete(): StoreAccess['incomplete'] | undefined {
+    return this.#access?.incomplete
+  }
+
   /** Whether the data that guests have written may be merged into the base files of their disks. */
   get isOn(): boolean {
     return this.#access !== undefined && this.stores.chunks.mayLink()

@@ -1,0 +1,25 @@
+/** The flag `--early`, and the hint at it for a start that will wait for minutes. */
+import { span } from '../../../protocols/amounts.ts'
+import { FRAME_SHARE } from '../../../protocols/limits.ts'
+import { WAN_BYTES_PER_S } from '../../placement/sites/offers.ts'
+import type { Session } from '../session.ts'
+
+export const EARLY = {
+  flags: '--early',
+  summary: 'start while the disks are still being downloaded; no protection until they have arrived',
+} as const
+
+const HINT_MS = 120_000
+
+/** Returns the parameter for `--early`. It is left out without the flag, because peers of earlier releases refuse it. */
+export const earlyOf = (session: Session): { early?: true } => (session.has('early') ? { early: true } : {})
+
+/** Mentions `--early` if a start has to wait for minutes until this much data has come from other sites. */
+export function hintAtEarly(session: Session, sizes: readonly (number | undefined)[]): void {
+  const bytes = sizes.reduce<number>((sum, each = 0) => sum + each, 0)
+  const waitMs = (1_000 * FRAME_SHARE * bytes) / WAN_BYTES_PER_S
+  if (waitMs < HINT_MS || session.has('early')) return
+  session.note(
+    `the download may take ${span(waitMs)} at 20 Mbit/s; with --early, a guest starts before its disks have arrived`,
+  )
+}
