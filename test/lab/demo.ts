@@ -1,8 +1,9 @@
 /**
  * `npm run demo`: the main use of Godwit from end to end, with real processes: three peers in two sites, and a real
- * guest that moves across a slow link and back, and survives a pulled plug after a merge of its disk. A second guest keeps a connection through its move
- * (demo-network.ts). Everything that it starts ends with it, unless `--keep`. `--json`
- * prints one line for programs at the end.
+ * guest that moves across a slow link and back, and survives a pulled plug after a merge of its disk. A second guest
+ * keeps a connection through its move (demo-network.ts), and a third starts before its disk has crossed the link.
+ * Everything that the demo starts ends with it, unless `--keep` is given. `--json` prints one line for programs at the
+ * end.
  */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { globSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -227,6 +228,8 @@ async function main(demo: Demo): Promise<object> {
   const client = demo.machines.get('client')
   const connection = client === undefined ? null : await moveServer(atQuay, client, quay.address, report)
 
+  const early = await startEarly(demo, quay, mast)
+
   const [lost, survivor] = vm.host === 'quay' ? [quay, mole] : [mole, quay]
   const failover = await pullPlug(demo, lost, survivor)
 
@@ -250,6 +253,7 @@ async function main(demo: Demo): Promise<object> {
     counterThere >= counterBefore &&
     counterAfter >= counterThere &&
     back.wireBytes <= 0.05 * there.wireBytes &&
+    early.tickSeconds < early.completeSeconds &&
     failover.lostWrites === 0
   return {
     ok,
@@ -259,8 +263,33 @@ async function main(demo: Demo): Promise<object> {
     counterBefore,
     counterAfter,
     connection,
+    early,
     failover,
   }
+}
+
+/** Starts a VM at the site of `host` on an image that only `holder` has, and waits until the VM is complete. */
+async function startEarly(
+  demo: Demo,
+  holder: Peer,
+  host: Peer,
+): Promise<{ tickSeconds: number; completeSeconds: number }> {
+  const image = join(demo.folder, 'archive.raw')
+  await buildGuestImage(image, { bytes: 256 * MIB, randomBytes: 64 * MIB, seed: 8 })
+  await demo.godwit(holder, ['image', 'import', 'archive', image])
+  const begun = performance.now()
+  const seconds = (): number => Math.round(performance.now() - begun) / 1_000
+  const options = ['--image', 'archive', '--memory', '64MiB', '--site', host.site, '--early']
+  const { id } = await demo.item<VmView>(host, ['vm', 'create', 'archive', ...options])
+  await until('the early guest to count', () => Promise.resolve(printed(host, id).length > 0))
+  const tickSeconds = seconds()
+  report(`VM archive has started early at ${host.site}, and counts after ${tickSeconds.toFixed(1)} s`)
+  print(await demo.godwit(host, ['vm', 'list']))
+  await demo.godwit(host, ['wait', 'archive', '--for', 'complete', '--timeout', '60s'])
+  const completeSeconds = seconds()
+  report(`its 64 MiB of data have arrived after ${completeSeconds.toFixed(1)} s`)
+  await demo.godwit(host, ['vm', 'stop', 'archive', '--kill'])
+  return { tickSeconds, completeSeconds }
 }
 
 /** Arms the VM, lets it write past a merge, and ends all processes of its host at once. */

@@ -136,6 +136,22 @@ test.serial(
   },
 )
 
+test.serial('the holder does not leave the mesh while a VM still fetches from it', async (t) => {
+  const shops = new Early(t, 1, ['cove'])
+  await shops.play(async () => {
+    const cove = shops.cluster.host('cove-1')
+    await shops.type('image import large /large', 0, 'cove-1')
+    shops.slowDown()
+    await shops.type('vm create web --image large --early', 0, 'shop-1')
+    const { code, err } = await shops.terminals.type(shops.office, ['peer', 'remove', 'cove-1', '--yes'])
+    t.not(code, 0)
+    t.regex(err.replaceAll(/\s+/g, ' '), /the disks of web.*has started early, and still fetches them/)
+    await shops.type('wait shop/web --for complete --timeout 10m')
+    await shops.until('it lets go', () => cove.node?.context.retention.holds.all().length === 0)
+    await shops.type('peer remove cove-1 --yes')
+  })
+})
+
 test.serial('a limited spare starts its VM early, in the order that a drill has recorded', async (t) => {
   const shops = new Early(t)
   await shops.play(async () => {

@@ -20,8 +20,8 @@ import type { Context } from './context.ts'
  */
 const KINDS = {
   drain: ['image', 'history'],
-  sleep: ['image', 'history', 'passing', 'replica'],
-  removal: ['image', 'history', 'replica', 'kept'],
+  sleep: ['image', 'history', 'passing', 'replica', 'awaited'],
+  removal: ['image', 'history', 'replica', 'kept', 'awaited'],
 } as const satisfies Record<string, readonly Kind[]>
 
 export type Occasion = keyof typeof KINDS
@@ -77,6 +77,7 @@ function* give(
   const heirs = [...copy.heirs]
   let fault = 'no other host of its site is awake and undrained'
   while (goesOn()) {
+    if (kind === 'awaited') return 'the VM has started early, and still fetches them from this host'
     if (what === undefined) return 'they are not stored as a recovery point yet'
     // Nothing is left to hand over if the recovery point has expired or has moved to its VM's new host.
     if (point && !points.holdings.has(point.vm, point.id)) return undefined

@@ -206,9 +206,10 @@ function whyStillNeeded(context: Context, occasion: Occasion, left: readonly Lef
  * Returns whether a VM's host certainly has its disks. In states other than those listed, the host may still be
  * fetching them from a replica, as after a failover.
  */
-const hasItsDisks = ({ deleting, hostState, lacksDisks, stale, state }: VmView): boolean =>
+const hasItsDisks = ({ deleting, hostState, incomplete, lacksDisks, stale, state }: VmView): boolean =>
   hostState === 'alive' &&
   !stale &&
   !deleting &&
   lacksDisks === undefined &&
+  incomplete === undefined &&
   ['running', 'paused', 'asleep', 'stopped'].includes(state)

@@ -1,6 +1,6 @@
 /**
  * Finds this host's sole copies: data whose location no log records and that may exist nowhere else. These are recovery
- * points, disks that were set aside, and images.
+ * points, disks that were set aside, images, and the data that VMs on other hosts still fetch after an early start.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
@@ -18,12 +18,12 @@ import type { Context } from './context.ts'
  * The kind of a sole copy. `passing` is a temporary recovery point that a move, a restore or a synchronous copy has
  * left behind, and that expires automatically.
  */
-export type Kind = 'image' | 'history' | 'passing' | 'replica' | 'kept'
+export type Kind = 'image' | 'history' | 'passing' | 'replica' | 'kept' | 'awaited'
 
 export type SoleCopy = {
   readonly kind: Kind
   readonly name: string
-  /** The image or recovery point to offer, or `undefined` for disks that are not stored as a recovery point yet. */
+  /** The image or recovery point to offer, or `undefined` for data that no other host can take over. */
   readonly what: Params<'sleep.inherit'>['what'] | undefined
   /** The hosts that could take over this data, which may exist nowhere else, in the order in which they are asked. */
   readonly heirs: readonly PeerId[]
@@ -40,7 +40,7 @@ export function* findSoleCopies(context: Context): Routine<SoleCopy[]> {
       refusesVms(agreement.mesh.state, peer) === '',
   )
   const images = yield* findImages(context, heirs)
-  return [...images, ...pointsOf(context, heirs), ...unstoredOf(context)]
+  return [...images, ...pointsOf(context, heirs), ...unstoredOf(context), ...awaitedOf(context)]
 }
 
 /**
@@ -123,4 +123,11 @@ function unstoredOf({ points, ports }: Context): SoleCopy[] {
       what: undefined,
       heirs: [],
     }))
+}
+
+/** Returns the images that this host has promised to keep until a VM that has started early is complete. */
+function awaitedOf({ retention }: Context): SoleCopy[] {
+  return retention.holds
+    .all()
+    .map(({ name }) => ({ kind: 'awaited', name: `the disks of ${name}`, what: undefined, heirs: [] }))
 }
