@@ -68,7 +68,7 @@ export type Guest = {
   readonly host: SimHost
   readonly epoch: Epoch
   readonly spec: VmSpec
-  readonly life: object
+  readonly life: { readonly waiting?: { readonly isBoot: boolean } | undefined }
   readonly isPaused: boolean
 }
 

@@ -2,7 +2,7 @@
 import { slotted } from '../../node/vm/disk-slots.ts'
 import { specOf } from '../../node/vm/stored-spec.ts'
 import type { Cluster } from '../cluster.ts'
-import type { Disk } from '../disks.ts'
+import { contentAt, type Disk } from '../disks.ts'
 import { COUNTER_CHUNK } from '../guest.ts'
 
 /** The volumes of guests that run. */
@@ -21,8 +21,8 @@ export function openVolumes({ hosts }: Cluster): { name: string; vm: string; dis
 const STAMP_BYTES = 32
 
 /** Returns the stamp (the test data that a guest wrote last) on a disk, or an empty string for a blank disk. */
-export const stampOn = ({ counter, written }: Disk): string =>
-  Buffer.from((written.get(COUNTER_CHUNK) ?? counter)?.subarray(0, STAMP_BYTES) ?? [])
+export const stampOn = (disk: Disk): string =>
+  Buffer.from(contentAt(disk, COUNTER_CHUNK)?.subarray(0, STAMP_BYTES) ?? [])
     .toString()
     .trim()
 

@@ -1,0 +1,18 @@
+hosts: [quay, mast]
+guest: none
+config:
+  quay:
+    transfer: { limits: 20Mbit }
+before: |
+  lab qcow2 tiny.qcow2
+  qemu-img convert -O raw tiny.qcow2 archive.raw
+  head -c 128M /dev/urandom >> archive.raw
+  godwit image import archive archive.raw
+  lab until 'ssh mast godwit image list | grep archive'
+commands:
+  godwit status:
+    before: lab until 'godwit status | grep "in about"'
+  godwit vm snapshot create files first:
+    - exit: 4
+  godwit wait files --for complete --timeout 6h:
+    seconds: 240
