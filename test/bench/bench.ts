@@ -34,6 +34,8 @@ export type Bench = (options: {
   /** Folders outside the repository: public data, and a program that judges from outside. */
   readonly data?: string
   readonly judge?: string
+  /** The GiB of data on a disk, for a benchmark that lets its size be chosen. */
+  readonly gib?: string
   readonly print: (line: string) => void
 }) => Promise<Run>
 

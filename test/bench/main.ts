@@ -18,6 +18,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: "a database's commits on a VM with a replica every 30 s, through two merges, beside a plain qcow2 file; --case 300, 2000 or files",
     load: async () => (await import('./disk.ts')).disk,
   },
+  early: {
+    what: 'a server that boots while its disk crosses a slow link, beside stock QEMU; --gib 20; --case local,qemu,early,recorded,faults',
+    load: async () => (await import('./early.ts')).early,
+  },
   failover: {
     what: 'an armed VM when a plug is pulled, and what its copy costs; --case leader: time without a leader',
     load: async () => (await import('./failover.ts')).failover,
@@ -119,6 +123,7 @@ async function main(): Promise<number> {
       full: { type: 'boolean', default: false },
       case: { type: 'string' },
       data: { type: 'string' },
+      gib: { type: 'string' },
       judge: { type: 'string' },
     },
   })

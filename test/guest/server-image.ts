@@ -13,6 +13,10 @@ const BUILD_MS = 30 * 60_000
 /** A whole Debian with systemd and cloud-init (debian-server.sh). */
 export const serverImage = (): Promise<string> => built('debian-server', 'qcow2')
 
+/** The same server after one boot, with `gib` of tables, as a compressed qcow2 file (grown-server.sh). */
+export const grownServerImage = async (gib: number): Promise<string> =>
+  built('grown-server', 'qcow2', [await serverImage(), String(gib)])
+
 /** A folder with kernel, initrd and root of a Debian that can be a host (debian-host.sh), with further `packages`. */
 export const hostSystem = (suite: Suite = 'bookworm', packages: readonly string[] = []): Promise<string> =>
   built('debian-host', 'd', [suite, ...packages])

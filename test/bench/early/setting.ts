@@ -1,0 +1,47 @@
+/** Defines what all measured boots share: the virtual machine, the link, and the moment at which a boot has ended. */
+import { textOf } from '../../../node/base/files.ts'
+import { until } from '../../e2e/support.ts'
+import { ledgerLines } from '../../guest/server-image.ts'
+import { type Lab, openLab } from '../../lab/lab.ts'
+
+export const LINK = { rateMbit: 20, rttMs: 80 }
+/** The limit for a boot under TCG, and for each step that handles the whole disk. */
+export const SLOW_MS = 30 * 60_000
+
+/** The VM has no NIC and no user data, so cloud-init finds the same situation in every boot, also in a drill's clone. */
+export const MACHINE = { memoryMiB: 512, cpus: 1, machine: 5, cpuModel: 'x86-64-v2-aes', nics: [] }
+
+export type Boot = {
+  /** The time from the command until the first commit. */
+  readonly seconds: number
+  /** The IP packets that had crossed the link by then, with their headers and in both directions. */
+  readonly wireBytes?: number
+  /** The time after which Godwit's command returned. */
+  readonly startedS?: number
+  /** The time for which the VM was reported as paused. Reads that merely wait do not pause it. */
+  readonly pausedS?: number
+}
+
+export const describeBoot = ({ seconds, wireBytes = 0 }: Boot): string =>
+  `first commit after ${seconds.toFixed(1)} s and ${(wireBytes / 1024 ** 2).toFixed(0)} MiB on the link`
+
+/** Opens two LANs with the slow link between them. The disk is in the LAN `origin`, and the empty hosts are in the LAN `far`. */
+export const openLans = (origin: readonly string[], far: readonly string[], link = LINK): Promise<Lab> =>
+  openLab({
+    sites: [
+      { name: 'origin', peers: origin },
+      { name: 'far', peers: far },
+    ],
+    ...link,
+  })
+
+export const secondsSince = (startMs: number): number => (performance.now() - startMs) / 1_000
+
+/** Waits until the guest's console reports a committed row. `check` runs at each look, and may throw. */
+export function untilCommit(serialLog: string, check: () => void = () => {}): Promise<void> {
+  const hasCommitted = (): boolean => {
+    check()
+    return ledgerLines(textOf(serialLog, 'utf8')).some(({ isStart }) => !isStart)
+  }
+  return until('the first commit', hasCommitted, SLOW_MS)
+}
