@@ -5,7 +5,7 @@
  */
 import { type Done, failed } from '../protocols/outcome.ts'
 import type { JournalCopying } from './base/events/journal-copying.ts'
-import { fleetReferences } from './features/images/fleet-references.ts'
+import { meshReferences } from './features/images/mesh-references.ts'
 import { PEER_LOOPS } from './features/peer-loops.ts'
 import { Jobs } from './toolkit/jobs/jobs.ts'
 import { copyingOf } from './toolkit/journal-copies.ts'
@@ -213,7 +213,7 @@ export class Node {
       isReady: this.ready,
     }
     this.#loops.add(PEER_LOOPS)
-    images.retention.register(() => fleetReferences(this.context))
+    images.retention.register(() => meshReferences(this.context))
     this.#copying = copyingOf(this.context)
     ports.events.watch((entry) => ports.spans?.sawEvent(entry, (job) => jobs.get(job)?.startedAt))
   }

@@ -1132,6 +1132,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
         ? 'godwit image prune --dry-run; godwit image unpin IMAGE; or raise store.quota'
         : `godwit df on its host; free room in that pool, or choose another with godwit vm set ${f.what} --pool POOL`,
   },
+  PINS_FULL: {
+    retry: false,
+    exit: 4,
+    say: (f) => `a mesh pins at most ${f.max} images with --copies`,
+    next: () => 'godwit image copies, and godwit image unpin for one that needs no copies',
+  },
   NOT_HELD: {
     retry: false,
     exit: 4,

@@ -328,6 +328,7 @@ export type Failure =
       /** The pool into which the disks of the VM `what` do not fit. */
       pool?: string
     }
+  | { code: 'PINS_FULL'; max: number }
   | { code: 'NOT_HELD'; image: string; peer: string }
   /** `copy` is the name of a kept copy, the disks that stay on a host after their VM has left. */
   | { code: 'ONLY_COPY'; copy: string }

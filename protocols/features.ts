@@ -381,7 +381,8 @@ export const FEATURES: readonly Feature[] = [
   {
     level: IMAGE_COPIES,
     name: 'copies of images',
-    gates: 'the pins of images on several hosts',
+    gates:
+      'field `pins` of the mesh group, and its commands `image-pin`, `image-unpin`, `image-keepers` and `image-damaged`',
     until: '`image pin --copies` is refused',
   },
   {

@@ -94,6 +94,10 @@ export const PINS_MAX = 4_096
 export const HOLDS_MAX = 4_096
 /** The most chunks of one disk whose order a drill records. That is 1 GiB, and a Linux server reads a fifth of it to boot. */
 export const READS_MAX = 4_096
+/** The most images that a mesh pins with `--copies`. Every peer holds their records. */
+export const MESH_PINS_MAX = 256
+/** The most copies of a pinned image. A fleet is the way to put an image on every site. */
+export const COPIES_MAX = 16
 /** The most images in one request that asks another peer to confirm that it has copies. */
 export const CONFIRM_COPY_IMAGES_MAX = 64
 /** The most peers that are asked to confirm that they have copies of images. */

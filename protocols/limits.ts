@@ -568,7 +568,7 @@ export const WAVES_MAX = 16
 export const REVISIONS_KEPT = 20
 /** The most images of a fleet's revision. The mesh's log has their ids. */
 export const FLEET_IMAGES_MAX = 16
-/** The number of sites that hold a revision and its images before it is published, so that two of them may be lost. */
+/** The number of hosts that keep a revision and its images, so that two of them may be lost. */
 export const REVISION_HOLDERS = 3
 /**
  * The most peers that may fail to store a new revision, each within seconds. After that the revision is published with

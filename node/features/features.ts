@@ -5,6 +5,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Module } from '../ports.ts'
 import type { JobKind } from '../rpc/job-kinds.ts'
+import { fleetsOf } from '../state/mesh-fleets.ts'
+import { pinsKeptBy, pinsOf } from '../state/mesh-pins.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { projectsOf } from '../state/projects.ts'
 import { openIn } from '../state/queue.ts'
@@ -65,6 +67,13 @@ export const FEATURES = {
   hosts: {
     load: () => import('./hosts/feature.ts'),
     answers: ['peer.drain', 'peer.lives', 'peer.remove', 'peer.stores', 'peer.votes', 'site.remove'],
+  },
+  'image-copies': {
+    load: () => import('./image-copies/feature.ts'),
+    answers: ['image.copies', 'image.keep'],
+    isUsed: ({ agreement: { mesh }, config }) =>
+      (leads(mesh) && fleetsOf(mesh.state).length + pinsOf(mesh.state).length > 0) ||
+      pinsKeptBy(mesh.state, config.identity.peer).length > 0,
   },
   images: {
     load: () => import('./images/feature.ts'),

@@ -366,6 +366,12 @@ export const PEER_QUESTIONS = {
     answer: z.unknown(),
     askers: 'site',
   },
+  /** Fetches a copy of a pinned image. The mesh's leader repeats the request until `isKept`. */
+  'image.keep': {
+    params: z.strictObject({ image: imageId }),
+    answer: z.object({ isKept: z.boolean(), doneBytes: z.number() }),
+    askers: 'mesh',
+  },
   'image.vouch': {
     params: z.strictObject({
       images: z.array(imageId).max(CONFIRM_COPY_IMAGES_MAX),

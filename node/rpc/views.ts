@@ -413,6 +413,11 @@ export const imageView = z.object({
     .array(z.string())
     .describe('VMs of this site that were made from it; after a move, by the name in their spec'),
   pinned: z.boolean().describe('on this peer'),
+  copies: z
+    .number()
+    .optional()
+    .describe('how many hosts should keep it; absent without `image pin --copies`'),
+  keepers: z.array(z.string()).optional().describe('hosts whose copies count towards `copies`'),
   kept: z.array(z.string()).describe('what uses it on this peer; empty if it may be deleted here'),
   heldBytes: z.number().describe('disk space on this peer; data that images share counts for each'),
   share: z.number().describe('0..1 of its chunks that this peer has'),
@@ -440,7 +445,25 @@ export const pinView = z.object({
   pinned: z.boolean(),
   chunks: z.number(),
   missing: z.number().describe('chunks that the peer lacks'),
+  released: z
+    .array(z.string())
+    .optional()
+    .describe('hosts that kept it for the pin with --copies that has ended'),
   withSite,
+})
+
+/** An image that is pinned on several hosts. */
+export const copiesView = z.object({
+  id: z.string(),
+  name: z.string(),
+  site: z.string().describe('site to which it belongs'),
+  copies: z.number().describe('how many hosts should keep it'),
+  keepers: z.array(z.string()).describe('hosts whose copies count; in a dry run, hosts that would keep it'),
+  reasons: z.array(z.string()).describe('why other hosts have no copy that counts'),
+  copying: z
+    .boolean()
+    .optional()
+    .describe("whether the keepers are changing; absent unless the mesh's leader answers"),
 })
 
 /** The disks that a peer keeps of a VM that has moved away. */
@@ -1028,6 +1051,7 @@ export type RoundTripView = z.infer<typeof roundTripView>
 export type VmView = z.infer<typeof vmView>
 export type ReportedVm = z.infer<typeof reportedVm>
 export type ImageView = z.infer<typeof imageView>
+export type CopiesView = z.infer<typeof copiesView>
 export type PinView = z.infer<typeof pinView>
 export type KeptView = z.infer<typeof keptView>
 export type RoomView = z.infer<typeof roomView>

@@ -18,6 +18,7 @@ import { NETWORK_ACCESS } from './mesh-commands/network-access.ts'
 import { NETWORK_COMMANDS } from './mesh-commands/networks.ts'
 import { PROJECT_COMMANDS } from './mesh-commands/projects.ts'
 import { SITE_RIGHTS_COMMANDS } from './mesh-commands/site-rights.ts'
+import { PIN_COMMANDS } from './mesh-commands/pins.ts'
 import { QUEUE_COMMANDS } from './mesh-commands/queue.ts'
 
 const rows = {
@@ -34,6 +35,7 @@ const rows = {
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS,
   ...SITE_RIGHTS_COMMANDS,
+  ...PIN_COMMANDS,
 }
 
 export type MeshCommand = CommandOf<typeof rows>

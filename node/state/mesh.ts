@@ -8,6 +8,7 @@ import { formerSigners, givenUpFields, signers } from './signers.ts'
 import { compareHomes, epoch, type Epoch, nextHome } from '../../protocols/epoch.ts'
 import {
   FLEETS,
+  IMAGE_COPIES,
   MOVES_ACROSS_RECOVERIES,
   NETWORKS,
   OPERATORS,
@@ -64,6 +65,7 @@ import { disks, tieTerms, wanted } from './vm-spec.ts'
 import { featureLevel } from './sleep.ts'
 import { networks } from './networks.ts'
 import { meshFleets } from './mesh-fleets.ts'
+import { meshPins } from './mesh-pins.ts'
 import { projects } from './projects.ts'
 import { recoveryKey, successor } from './recovery-key.ts'
 import { rights } from './rights.ts'
@@ -274,6 +276,7 @@ const stateShape = record({
   departed: since(WAYS_BACK, optional(list(record({ id: peerId, by: peerId, atMs: wallMs }), DEPARTED_MAX))),
   /** The limits of a new site that joins with a limited token, while `newSites` is absent. */
   newLimitedSites: since(WAYS_BACK, limits),
+  pins: since(IMAGE_COPIES, optional(meshPins)),
 })
 
 type Fields = Of<typeof stateShape>

@@ -6,6 +6,7 @@
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import { OFFERS_MAX } from '../../protocols/limits.ts'
 import { fleetsOf } from '../state/mesh-fleets.ts'
+import { mayKeepPin } from '../state/mesh-pins.ts'
 import { homeOf } from '../state/mesh.ts'
 import { hasRole, isLimited, isTrusted } from '../state/site-rights.ts'
 import type { Context as OfPeer } from './context.ts'
@@ -30,7 +31,8 @@ const offersAt = memory<Set<string>, Context>(() => new Set())
 
 const siteOf = ({ agreement }: Context, peer: PeerId): string => agreement.mesh.state.peers[peer]?.site ?? ''
 
-const isClosed = ({ config }: Context): boolean =>
+/** Whether this host serves other sites only the data that is shared with them or offered to them. */
+export const isClosed = ({ config }: Context): boolean =>
   config.guestAccess === 'site' || Boolean(config.signers?.length)
 
 /** Whether a peer may read all data of this host. */
@@ -97,6 +99,10 @@ export function mayFetch(
   imagesOf: (isWanted: (vm: VmId) => boolean) => Iterable<ImageId>,
 ): boolean {
   if (readsAll(context, peer) || isOffered(context, peer, image) || isShared(context, image)) return true
+  const { state } = context.agreement.mesh
+  const pin = state.pins?.[image]
+  // A pin opens no closed host, because any trusted site can write a pin into the mesh's log.
+  if (pin !== undefined && !isClosed(context) && mayKeepPin(state, pin, siteOf(context, peer))) return true
   return Iterator.from(imagesOf((vm) => isRelated(context, peer, vm))).some((each) => each === image)
 }
 

@@ -116,6 +116,8 @@ const FROM_ANYWHERE: Questions = {
   'raft.electable': [{ group: 'mesh', without: aa2 }, 'ok'],
   'raft.kept': [{ group: 'site/aa' }, 'ok'],
   'image.pin': [{ name: IMAGE, undo: true }, 'ok'],
+  'image.copies': [{}, 'ok'],
+  'image.keep': [{ image: IMAGE }, 'NOT_FOUND'],
   'image.find': [{ name: 'base' }, 'ok'],
   'image.vouch': [{ images: [IMAGE] }, 'ok'],
   'point.page': [NONE, 'ok'],

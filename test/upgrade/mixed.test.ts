@@ -180,6 +180,11 @@ function questions(
     'image.export': { params: { name: `file-${n}`, path }, refused: ['NOT_FOUND'] },
     'image.verify': { params: { name: `file-${n}` }, refused: ['NOT_FOUND'] },
     'image.pin': { params: { name: 'guest', peer }, refused: ['NOT_HELD', 'NOT_FOUND'] },
+    'image.copies': { params: {} },
+    'image.copies.set': {
+      params: { name: 'guest', copies: 1, dryRun: true },
+      refused: ['NOT_FOUND', 'FEATURE_OFF'],
+    },
     'image.rename': {
       params: { name: `file-${n}`, to: `renamed-${n}` },
       refused: ['NOT_FOUND', 'FEATURE_OFF'],

@@ -48,6 +48,7 @@ export const OF_LIMITED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand
   'peer-update': own,
   'peer-sleep': own,
   presented: own,
+  'image-damaged': own,
   // `admit` and `operator-admit` use a token, whose rights were checked when it was created.
   admit: own,
   'operator-admit': own,

@@ -249,6 +249,7 @@ export const RULES: readonly Rule[] = [
   // These requests need a role in the whole mesh, because a host stores data of VMs of any site and project.
   wholeMesh(['replica.list', 'replica.delete', 'image.kept', 'image.kept.delete', 'df'], [mesh.wholeMesh]),
   wholeMesh(['image.export', 'image.publish', 'image.unpublish', 'image.prune'], [mesh.wholeMesh]),
+  wholeMesh(['image.copies.set', 'image.copies'], [mesh.wholeMesh]),
   wholeMesh(['image.pin'], [mesh.wholeMesh], { signed: SIGNED['image.pin'] }),
   wholeMesh(
     ['backup.open', 'backup.list', 'backup.create', 'backup.restore', 'backup.recover'],
@@ -314,6 +315,7 @@ export const RULES: readonly Rule[] = [
   trusted(
     [
       'fleet.keep',
+      'image.keep',
       'peer.stores',
       'spare.survey',
       'token.listen',

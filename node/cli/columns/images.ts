@@ -1,5 +1,13 @@
 /** Columns of the `image` commands. */
-import type { ImageView, KeptView, LocationView, PinView, PlanView, PruneItem } from '../../rpc/views.ts'
+import type {
+  CopiesView,
+  ImageView,
+  KeptView,
+  LocationView,
+  PinView,
+  PlanView,
+  PruneItem,
+} from '../../rpc/views.ts'
 import { humanBytes, humanShare } from '../output/human.ts'
 import {
   bytes,
@@ -65,6 +73,8 @@ export const IMAGES: Views = {
     },
     { key: 'arch', value: (v) => v.container?.arch ?? '' },
     { key: 'digest', wide: true, value: (v) => v.container?.digest ?? '' },
+    { key: 'copies', wide: true, value: (v) => v.copies ?? null },
+    { key: 'keepers', value: (v) => list(v.keepers ?? []) },
   ]),
   'image-location': view<LocationView>('peer', [
     { key: 'peer', value: (v) => v.peer, text: (v) => (v.self ? `${v.peer} *` : v.peer) },
@@ -104,6 +114,15 @@ export const IMAGES: Views = {
       count('missing', (v) => v.missing),
     ],
   ),
+  'image-copies': view<CopiesView>('name', [
+    'name',
+    shortId('id', (v) => v.id),
+    'site',
+    count('copies', (v) => v.copies),
+    { key: 'keepers', value: (v) => list(v.keepers) },
+    yesNo('copying', (v) => v.copying === true),
+    { key: 'why', value: (v) => v.reasons.join('; ') },
+  ]),
   'image-unpublished': view<Answer<'image.unpublish'>>('name', ['name', 'id']),
   'image-renamed': view<Answer<'image.rename'>>('name', ['before', 'name', shortId('id', (v) => v.id)]),
   'image-removed': view<Answer<'image.remove'>>('name', [

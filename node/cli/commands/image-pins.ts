@@ -7,6 +7,7 @@ import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { IMAGE } from './arguments.ts'
+import { IMAGE_COPIES_COMMAND, pinCopies } from './image-copies.ts'
 import { watch } from '../output/watch.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 
@@ -19,26 +20,39 @@ const PEER = {
 export const IMAGE_PIN_COMMANDS: readonly Command[] = [
   {
     name: 'image pin',
-    summary: 'Keep an image on a peer, even if nothing there uses it',
-    about: 'A pin downloads nothing. To get the missing parts of the image, use `godwit image pull`.',
+    summary: 'Keep an image on a peer or on several hosts, even if nothing there uses it',
+    about:
+      'With --copies, Godwit chooses hosts in as many sites as possible, and replaces a lost copy; the command waits up to 12 hours ' +
+      'for the copies. Any other pin downloads nothing. To get the missing parts of the image, use `godwit image pull`.',
     arguments: [IMAGE],
-    options: [PEER],
+    options: [
+      PEER,
+      { flags: '--copies <count>', summary: 'keep it on this many hosts; pin again to change the number' },
+      DRY_RUN,
+    ],
     examples: [
       ['image pin debian-13', 'keep it on this peer'],
       ['image pin debian-13 --peer heron', 'keep it on heron'],
+      ['image pin debian-13 --copies 3', 'keep it on three hosts'],
     ],
     timeout: '30s',
-    run: (session) => pin(session, false),
+    run(session) {
+      const copies = session.count('copies')
+      if (copies !== undefined) return pinCopies(session, copies)
+      return session.has('dryRun') ? usage('--dry-run needs --copies') : pin(session, false)
+    },
   },
   {
     name: 'image unpin',
     summary: 'Let an image be deleted from a peer when nothing there uses it',
+    about: 'Without --peer, it also ends a pin with --copies, on all hosts.',
     arguments: [IMAGE],
     options: [PEER],
     examples: [['image unpin debian-13', 'remove the pin from this peer']],
     timeout: '30s',
     run: (session) => pin(session, true),
   },
+  IMAGE_COPIES_COMMAND,
   {
     name: 'image kept',
     summary: 'List or delete the disks that this peer keeps of VMs that have moved away',

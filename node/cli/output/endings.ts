@@ -10,10 +10,11 @@ import type { Begun } from '../../cluster/data-folder/offline.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { RecoveryResult } from '../../rpc/operations/lost-site.ts'
-import type { JobView, VmView } from '../../rpc/views.ts'
+import type { CopiesView, JobView, VmView } from '../../rpc/views.ts'
 import type { Ending, Sentence } from '../session.ts'
 import { humanBytes } from './human.ts'
 import { changesText } from './changes-text.ts'
+import { copiesText } from './copies-text.ts'
 
 /** The sentence is printed below the answer. */
 const below = <T extends object>(sentence: Sentence<T>): Ending => ({
@@ -55,10 +56,12 @@ const PROTECTION = below<Partial<Answer<'site.protect'>> & { vm?: string }>(({ s
 const NETWORK_CHANGED = instead<Answer<'network.publish'>>(
   ({ change, network }) => `network ${network} was changed: ${change}`,
 )
-const PINNED = instead<Answer<'image.pin'>>(
-  ({ image, name, peer, pinned }) =>
-    `image ${name || image} is ${pinned ? 'pinned' : 'not pinned'} on ${peer}`,
-)
+const PINNED = instead<Answer<'image.pin'> | CopiesView>((answer) => {
+  if ('copies' in answer) return copiesText(answer)
+  const { image, name, peer, pinned, released } = answer
+  if (released !== undefined) return `image ${name} is no longer pinned, and its copies may be pruned`
+  return `image ${name || image} is ${pinned ? 'pinned' : 'not pinned'} on ${peer}`
+})
 const REMOVED = instead<Answer<'peer.remove'>>(({ peer, removedAt }) =>
   removedAt === undefined
     ? `${peer} was removed from the mesh`

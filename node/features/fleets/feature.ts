@@ -6,7 +6,6 @@
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { FLEET_HOST_WORK } from './host-work.ts'
-import { KEEPERS } from './keepers.ts'
 import { OWN_UPGRADE } from './own-upgrade.ts'
 import { FLEET_PUBLISHING } from './publish.ts'
 import { REVISION_LEASES } from './revisions.ts'
@@ -25,5 +24,5 @@ export const FEATURE = {
     ...FLEET_ORDERS,
     ...OWN_UPGRADE,
   },
-  loops: [ROLLOUTS, KEEPERS, FLEET_STEPS, DELETED_FLEETS, REVISION_LEASES],
+  loops: [ROLLOUTS, FLEET_STEPS, DELETED_FLEETS, REVISION_LEASES],
 } satisfies Feature<Context>

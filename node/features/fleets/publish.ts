@@ -1,41 +1,34 @@
 /**
  * Publishes a revision. The command repeats its last request until the log has the revision, so this peer keeps no job for it.
  *
- *   upload parts ─▶ join them ─▶ this peer fetches the images ─▶ peers at two more sites do ─▶ commit
+ *   upload parts ─▶ join them ─▶ this peer fetches the images ─▶ two more hosts do ─▶ commit
  */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
-import { describeFailure, type Failure } from '../../../protocols/errors.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 import { FLEETS, UNATTENDED } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { REVISION_HOLDERS, HOLDERS_TRIED_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { compare } from '../../base/collections.ts'
 import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
-import { meteredSites } from '../../state/mesh-index.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
-import { ask } from '../../toolkit/ask.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
-import { connectedOf, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { checkConverted } from '../images/converted.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
-import { offer } from '../../toolkit/relations.ts'
+import { chooseKeepers } from '../images/keepers.ts'
 import { holdersOf } from '../images/pull.ts'
 import { searchImage } from '../images/search.ts'
 import { storeBytes } from '../points/host/attachments.ts'
+import { keepAt, keptRevision, PROGRESS_MS } from './keepers.ts'
 import { revisionsOf } from './revisions.ts'
 import type { Revision } from './rules/revision.ts'
-import { heardOf } from './survey.ts'
 import type { Context, Handlers } from './context.ts'
 import { isOfHosts, UNSIGNED } from './rules/host-terms.ts'
 
 type Kept = Answer<'fleet.keep'>
 
-/** A peer answers `fleet.keep` when it has fetched all images of the fleet's revision, or after this time. */
-const PROGRESS_MS = 1_000
-/** The timeout of `fleet.keep` allows for a dial over a link that the download fills. */
-const KEEP_MS = 10_000
 const BUSY: Failure = { code: 'RATE_LIMITED', what: 'new revisions', retryAfterMs: 300_000 }
 
 export const FLEET_PUBLISHING = {
@@ -124,7 +117,10 @@ function* publish(
   const { state } = agreement.mesh
   const self = config.identity.peer
   const images = Object.values(revision.images)
-  const others = chooseHolders(context, revision, without)
+  const kept = keptRevision(context, { file, keepers: [self] }, () => revision)
+  const others = chooseKeepers(context, kept, without)
+    .filter((peer) => peer !== self)
+    .slice(0, Math.min(REVISION_HOLDERS - 1, HOLDERS_TRIED_MAX - without.length))
   const holders = [self, ...others]
   const totalBytes = holders.length * images.reduce((sum, { bytes }) => sum + bytes, file.bytes)
   const answer = (more: Partial<Answer<'fleet.publish'>>): Answer<'fleet.publish'> => ({
@@ -143,38 +139,12 @@ function* publish(
 
   const own = yield* keepHere(context, file, revision)
   if (!own.isKept) return answer({ doneBytes: own.doneBytes })
-  const { doneBytes, isKept, refusals } = yield* keepAt(context, file, revision, others)
-  if (!isKept) return answer({ doneBytes: own.doneBytes + doneBytes, refusals })
+  const { doneBytes, fetched, refusals } = yield* keepAt(context, file, revision, others)
+  if (fetched.length < others.length) return answer({ doneBytes: own.doneBytes + doneBytes, refusals })
   yield* proposeMesh(context, command)
   ports.events.record('revision-published', { fleet: name, revision: number, waves })
   yield* tryToCatchUp(context, 'mesh')
   return answer({ isPublished: true, doneBytes: totalBytes })
-}
-
-/**
- * Chooses the peers that keep copies of a fleet's revision, each at a different other site. Unmetered sites come first,
- * then the sites that need the images soonest.
- */
-export function chooseHolders(
-  context: Context,
-  { fleet, sites }: Revision,
-  without: readonly PeerId[],
-): PeerId[] {
-  const { state } = context.agreement.mesh
-  const metered = meteredSites(state.peers)
-  const heard = heardOf(context, fleet)
-  const waveOf = (site: string): number =>
-    Object.hasOwn(sites, site) ? (sites[site]?.wave ?? 0) : Number.MAX_SAFE_INTEGER
-  return Object.values(state.sites)
-    .filter(({ id, name }) => id !== context.config.identity.site && heard.get(name)?.contact === 'reachable')
-    .sort(
-      (a, b) =>
-        Number(metered.has(a.id)) - Number(metered.has(b.id)) ||
-        waveOf(a.name) - waveOf(b.name) ||
-        compare(a.name, b.name),
-    )
-    .flatMap(({ id }) => connectedOf(context, id).find((peer) => !without.includes(peer)) ?? [])
-    .slice(0, Math.min(REVISION_HOLDERS - 1, HOLDERS_TRIED_MAX - without.length))
 }
 
 /**
@@ -191,31 +161,6 @@ function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revisio
     return [...(named.ok ? holdersOf(context, named.value.site) : []), ...earlierHolders]
   })
   return yield* keep(context, file, [...new Set(holders.flat())], true)
-}
-
-/** Asks peers to fetch the fleet's revision, and adds up their progress. */
-export function* keepAt(
-  context: Context,
-  file: DiskImage,
-  { images }: Revision,
-  peers: readonly PeerId[],
-  from = context.config.identity.peer,
-) {
-  const { agreement } = context
-  const params = { file, from }
-  const replies = yield* parallel(peers, function* (id) {
-    // The images are offered to the peer explicitly, because the mesh's log does not name them yet.
-    offer(context, id, [file, images])
-    return { id, kept: yield* attempt(ask(context, id, 'fleet.keep', params, { timeoutMs: KEEP_MS })) }
-  })
-  return {
-    isKept: replies.every(({ kept }) => kept.ok && kept.value.isKept),
-    doneBytes: replies.reduce((sum, { kept }) => sum + (kept.ok ? kept.value.doneBytes : 0), 0),
-    refusals: replies.flatMap(({ id, kept }) => {
-      if (kept.ok) return []
-      return { id, peer: uniqueNameOf(context, id), why: describeFailure(agreement.explained(kept.failure)) }
-    }),
-  }
 }
 
 function* keep(context: Context, file: DiskImage, from: PeerId[], isOwn: boolean): Routine<Kept> {

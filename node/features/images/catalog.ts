@@ -14,6 +14,7 @@ import { PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
 import { slotted } from '../../vm/disk-slots.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { agreedAge } from '../mesh/show.ts'
+import { viewCopies } from './copy-views.ts'
 import type { PublishedNow } from './store/publications.ts'
 import { describeOwner } from './store/references.ts'
 import { allVersions, nameOf, versionsOf } from './store/versions.ts'
@@ -93,6 +94,7 @@ function* viewImages(context: Context, images: readonly SiteImage[], held: Held)
   const views = images.map(({ cloud, container, image, name, bytes, dataBytes, project }): ImageView => {
     // Without a readable manifest the number of chunks is not known.
     const { chunks, missing, bytes: heldBytes } = held.get(image) ?? { chunks: 0, missing: 0, bytes: 0 }
+    const pin = agreement.mesh.state.pins?.[image]
     return {
       id: image,
       name,
@@ -104,6 +106,7 @@ function* viewImages(context: Context, images: readonly SiteImage[], held: Held)
       ...(project && { project }),
       usedBy: [...(users.get(image) ?? [])],
       pinned: retention.pins.has(image),
+      ...(pin && { copies: pin.copies, keepers: viewCopies(context, pin).keepers }),
       kept: (references.get(image) ?? []).map(describeOwner),
       published: (byImage.get(image) ?? []).map(publicationView),
       ...age,

@@ -4,6 +4,7 @@ import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfBalance } from '../balance/context.ts'
 import type { Context as OfFailover } from '../failover/context.ts'
 import type { Context as OfFleets } from '../fleets/context.ts'
+import type { Context as OfImages } from '../images/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
 import type { Context as OfNetworks } from '../networks/context.ts'
 import type { Context as OfPlacement } from '../placement/context.ts'
@@ -14,6 +15,7 @@ import type { Context as OfVolumes } from '../volumes/context.ts'
 export type Context = OfBalance &
   OfFailover &
   OfFleets &
+  OfImages &
   OfMesh &
   OfNetworks &
   OfPlacement &

@@ -12,6 +12,7 @@ import { showFleets } from '../fleets/views.ts'
 import { showJobs, showPeers, showSites, showStatus } from '../mesh/show.ts'
 import { showSigners } from '../mesh/signers.ts'
 import { findBreaches } from '../placement/rule-checks.ts'
+import { showCopies } from '../images/copy-views.ts'
 import { refreshVms } from '../vms/all-vms.ts'
 import { showVms } from '../vms/list.ts'
 import { findLostVolumes } from '../volumes/views.ts'
@@ -59,6 +60,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   ...leftByRemovals(context),
   breaches,
   lostVolumes: findLostVolumes(context),
+  imageCopies: showCopies(context),
   signers: showSigners(context),
   clones: context.ports.transport.clones?.(),
   refusers: context.ports.transport.refusers?.(),

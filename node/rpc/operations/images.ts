@@ -1,13 +1,19 @@
 /** Operations on images (operations.ts). */
 import { z } from 'zod'
-import { NAME_LENGTH_MAX, TORRENT_PEERS_NAMED_MAX, TRACKERS_MAX } from '../../../protocols/limits.ts'
+import {
+  COPIES_MAX,
+  NAME_LENGTH_MAX,
+  TORRENT_PEERS_NAMED_MAX,
+  TRACKERS_MAX,
+} from '../../../protocols/limits.ts'
 import { CONTAINER_ARCHS } from '../../../storage/images/container-settings.ts'
 import { REGISTRY_SECRET_MAX } from '../../../storage/images/container-source.ts'
 import { EXPORT_FORMATS, IMAGE_FORMATS } from '../../../storage/images/image-reader.ts'
-import { imageView, keptView, locationView, pinView, planView, pruneItem } from '../views.ts'
+import { copiesView, imageView, keptView, locationView, pinView, planView, pruneItem } from '../views.ts'
 import {
   bwlimit,
   flag,
+  IMAGE_ID,
   imageById,
   listOf,
   named,
@@ -150,6 +156,21 @@ export const IMAGES = {
     askers: 'mesh',
     passed: imageById,
     shownBy: 'godwit image show',
+  },
+  'image.copies.set': {
+    params: named.extend({ copies: z.int().min(1).max(COPIES_MAX), dryRun: flag }),
+    answer: copiesView,
+    kind: 'image-copies',
+    changes: true,
+  },
+  'image.copies': {
+    params: z.strictObject({
+      image: z.string().regex(IMAGE_ID).optional().describe('only the image with this id'),
+    }),
+    answer: z.array(copiesView),
+    kind: 'image-copies',
+    changes: false,
+    askers: 'mesh',
   },
   'image.rename': {
     params: named.extend({ to: z.string().min(1).max(NAME_LENGTH_MAX) }),

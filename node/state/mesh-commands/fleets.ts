@@ -78,7 +78,7 @@ export const FLEET_COMMANDS = {
     },
   }),
 
-  /** Sets the peers that store a revision's images, after some of its earlier `keepers` were removed. */
+  /** Sets the peers that store a revision's images. */
   'fleet-keepers': meshRow({ name, number: revisionNumber, keepers: publishedFields.keepers })({
     ...OF_FLEET,
     level: UNATTENDED,

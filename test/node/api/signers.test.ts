@@ -42,6 +42,7 @@ const OPEN_COMMANDS = {
   'a quota stops no VM: threats.md': 'project-create project-set project-delete',
   'the site checks the signature of what it names': 'fleet-publish fleet-step fleet-keepers queue-add',
   'the site keeps its VMs, and its record of the fleet': 'fleet-delete',
+  'a pin only stores an image, and opens no closed host': 'image-pin image-unpin image-keepers image-damaged',
   'it keeps a queued command from its site': 'queue-drop',
 }
 const PROTOCOLS = {

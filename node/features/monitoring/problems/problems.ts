@@ -14,6 +14,7 @@ import { BUDGET_ROWS } from './budget-rows.ts'
 import { DAMAGE_ROWS } from './damage-rows.ts'
 import { FLEET_ROWS } from './fleet-rows.ts'
 import { HOST_ROWS } from './host-rows.ts'
+import { IMAGE_ROWS } from './image-rows.ts'
 import { PEER_ROWS } from './peer-rows.ts'
 import { PLACEMENT_ROWS } from './placement-rows.ts'
 import { PROTECTION_ROWS } from './protection-rows.ts'
@@ -36,6 +37,7 @@ const rows = {
   ...VM_ROWS,
   ...LOST_DATA,
   ...PROTECTION_ROWS,
+  ...IMAGE_ROWS,
   ...FLEET_ROWS,
   ...BUDGET_ROWS,
   ...PLACEMENT_ROWS,

@@ -1,7 +1,15 @@
 /** Defines the inputs and outputs of a row in the table of problems, and the text helpers that the rows share. */
 import type { Clone } from '../../../../protocols/clones.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
-import type { JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../../../rpc/views.ts'
+import type {
+  CopiesView,
+  JobView,
+  PeerView,
+  ProblemView,
+  SiteView,
+  StatusView,
+  VmView,
+} from '../../../rpc/views.ts'
 import type { HostVerdict } from '../../../rpc/operations/placement.ts'
 import type { SignerView } from '../../../rpc/operations/signers.ts'
 import type { Recommendation } from '../../../placement/policy/advice.ts'
@@ -71,6 +79,7 @@ export type Known = {
   readonly hasUnpublishedSigners?: boolean
   /** The placement rules that VMs of this site break. */
   readonly breaches?: readonly Breach[]
+  readonly imageCopies?: readonly CopiesView[]
   readonly lostVolumes?: readonly Lost[]
   /**
    * The faults and notices from the balancer at this site's leader. `recommended` has the steps that the leader of each

@@ -213,6 +213,21 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       others: ['image debian-12'],
     },
   }),
+  'few-image-copies': known(
+    {},
+    {
+      imageCopies: [
+        {
+          id: 'a'.repeat(64),
+          name: 'debian-13',
+          site: 'head-office',
+          copies: 3,
+          keepers: ['heron', 'quay'],
+          reasons: ['tern is lost'],
+        },
+      ],
+    },
+  ),
   'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),

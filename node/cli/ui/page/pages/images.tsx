@@ -75,6 +75,12 @@ const Images = () => (
             },
             { title: 'Used by', kind: 'wide', cell: ({ usedBy }) => usedBy.join(', ') },
             {
+              title: 'Kept on',
+              kind: 'wide',
+              cell: ({ copies, keepers = [] }) =>
+                copies === undefined ? '' : `${keepers.join(', ')} (${keepers.length} of ${copies})`,
+            },
+            {
               title: 'Actions',
               kind: 'controls',
               cell: ({ name: image, project }) => (

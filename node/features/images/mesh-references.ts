@@ -1,10 +1,11 @@
 /**
- * Lists the images that fleets need on this peer. The list is derived from the logs alone, so these images are safe
- * from pruning even before fleets/ is loaded.
+ * Lists the images that fleets and pins with `--copies` need on this peer. The list is derived from the logs alone, so
+ * these images are safe from pruning even before their features are loaded.
  */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { placedIn } from '../../state/fleet-vms.ts'
 import { fleetsOf } from '../../state/mesh-fleets.ts'
+import { pinsKeptBy } from '../../state/mesh-pins.ts'
 import type { SiteState } from '../../state/site.ts'
 import type { Context } from './context.ts'
 import type { Reference } from './store/references.ts'
@@ -12,10 +13,16 @@ import type { Reference } from './store/references.ts'
 /** The number of stable revisions whose images are kept for a rollback, including the current revision. */
 const STABLE_IMAGES_KEPT = 3
 
-export const fleetReferences = (context: Context): Reference[] => [
+export const meshReferences = (context: Context): Reference[] => [
+  ofPins(context),
   ...ofRevisions(context),
   ...ofMembers(context.agreement.site.state),
 ]
+
+const ofPins = ({ agreement, config }: Context): Reference => ({
+  kind: 'pin',
+  images: pinsKeptBy(agreement.mesh.state, config.identity.peer).map(({ image }) => image),
+})
 
 const ofRevisions = ({ agreement, config }: Context): Reference[] =>
   fleetsOf(agreement.mesh.state).map(({ name, revisions }): Reference => {

@@ -1,0 +1,7 @@
+/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
+import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfFleets } from '../fleets/context.ts'
+import type { Context as OfImages } from '../images/context.ts'
+
+export type Context = OfFleets & OfImages
+export type Handlers = HandlersOf<Context>
