@@ -27,7 +27,8 @@ export const IMAGE_COPIES_COMMAND: Command = {
 /** Pins an image on several hosts, and waits until the mesh's leader has made the copies or can make no more. */
 export async function pinCopies(session: Session, copies: number): Promise<number> {
   const { io } = session
-  if (session.has('peer')) usage('--copies chooses the hosts itself, so it cannot be used with --peer')
+  if (session.text('peer') !== undefined)
+    usage('--copies chooses the hosts itself, so it cannot be used with --peer')
   if (copies > COPIES_MAX) usage(`--copies ${copies}: write a number of at most ${COPIES_MAX}`)
   const name = session.word('image')
   const dryRun = session.has('dryRun')

@@ -8,7 +8,7 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { LOST_MS } from '../../../protocols/limits.ts'
 import { compare } from '../../base/collections.ts'
 import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
-import { hostStatus, whyNotServing } from '../../observation/host-status.ts'
+import { hostState, hostStatus, whyNotServing } from '../../observation/host-status.ts'
 import { meteredSites } from '../../state/mesh-index.ts'
 import { mayKeepPin, type MeshPin } from '../../state/mesh-pins.ts'
 import { refusesVms } from '../../state/mesh.ts'
@@ -65,11 +65,12 @@ export const soundKeepers = (context: Context, kept: Kept): PeerId[] =>
  * counts, and so does that of a host which has been silent for less than LOST_MS.
  */
 export function whyUnsound(context: Context, kept: Kept, host: PeerId): string | undefined {
-  const status = hostStatus(context, host)
-  const silentMs = status === 'unknown' ? (context.observation.liveness.goneMs(host) ?? 0) : 0
+  const state = hostState(context, host)
+  // A host that this peer has not heard since its own start stays `unknown`, and never becomes `lost`.
+  const unheardMs = state === 'unknown' ? (context.observation.liveness.goneMs(host) ?? 0) : 0
   if (!(host in context.agreement.mesh.state.peers)) return 'was removed'
   if (!isPossibleKeeper(context, kept, host)) return 'may not hold it'
-  if (silentMs >= LOST_MS) return 'is lost'
+  if (state === 'lost' || unheardMs >= LOST_MS) return 'is lost'
   return kept.damaged.includes(host) ? 'has a damaged copy' : undefined
 }
 
