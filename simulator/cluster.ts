@@ -50,6 +50,8 @@ type SiteTerms = {
   readonly witnesses?: number
   readonly uplink?: string
   readonly metered?: boolean
+  /** The highest feature level to which the site's peers agree. */
+  readonly levelMax?: number
   readonly cpus?: number
   readonly memoryMiB?: number
 }
@@ -93,6 +95,7 @@ export class Cluster {
           ...(n > site.peers - (site.witnesses ?? 0) && { cpus: 0, memoryMiB: 0, diskBytes: 0 }),
           ...(site.uplink !== undefined && { uplink: site.uplink }),
           ...(site.metered === true && { metered: true }),
+          ...(site.levelMax !== undefined && { levelMax: site.levelMax }),
           ...keysOf?.(`${site.name}-${n}`),
         }
         this.add(terms)

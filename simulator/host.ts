@@ -78,6 +78,7 @@ export type HostTerms = {
   readonly noVote?: boolean
   readonly uplink?: string
   readonly metered?: boolean
+  readonly levelMax?: number
   /** The keys for sealing secrets, for a host whose peer id contains a real key. */
   readonly sealing?: SealingKeys
 }
@@ -207,7 +208,11 @@ export class SimHost {
         version: 'sim',
         labels: {},
         devices: this.devices,
-        raft: { noVote: this.terms.noVote ?? false, uplink: this.terms.uplink ?? '' },
+        raft: {
+          noVote: this.terms.noVote ?? false,
+          uplink: this.terms.uplink ?? '',
+          levelMax: this.terms.levelMax,
+        },
         limits: { rules: [], wallTime: wallTimeIn('UTC') },
         metered: this.terms.metered ?? false,
         budget: this.budget,

@@ -371,4 +371,10 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'vm create diary --site harbour --image base',
     `vm protect harbour/diary --every 5s --keep ${SHORTEST_KEEP_MS / 1_000}s --replica ${OFFICE} --rpo 45s`,
   ],
+  [
+    'image pin base --copies 3 --timeout 1m',
+    'image copies',
+    'image pin base --copies 2 --timeout 1m',
+    'image unpin base',
+  ],
 ]

@@ -256,6 +256,10 @@ const COMMANDS: Partial<Record<Method, Command>> = {
     weight: 0.5,
     type: ({ dice }) => ({ params: { name: 'base', undo: dice.chance(0.5) } }),
   },
+  'image.copies.set': {
+    weight: 0.3,
+    type: ({ dice }) => ({ params: { name: 'base', copies: dice.pick([1, 2, 3]) } }),
+  },
   'image.rename': {
     weight: 0.2,
     type: ({ dice }) => ({

@@ -1,0 +1,192 @@
+/** `image pin --copies` and the keepers of fleets in simulated meshes, by the commands that an operator types. */
+import test from 'ava'
+import { VERSION } from '../../node/base/version.ts'
+import { runCli } from '../../node/cli/program.ts'
+import { CONTROL_MAJOR } from '../../node/endpoints/control/protocol.ts'
+import { type Answer, type Method, OPERATIONS } from '../../node/rpc/operations.ts'
+import { IMAGE_COPIES } from '../../protocols/features.ts'
+import { LOST_MS } from '../../protocols/limits.ts'
+import { must, ok } from '../../protocols/outcome.ts'
+import { fakeIo } from '../node/cli/support.ts'
+import { publish } from '../node/features/fleets/publish.ts'
+import { Mesh } from '../node/mesh.ts'
+import { longSerial } from '../tier.ts'
+
+class Keepers extends Mesh {
+  readonly image = this.context('aa-1').agreement.site.state.images['base']?.image ?? ''
+
+  constructor(...sites: NonNullable<ConstructorParameters<typeof Mesh>[0]>) {
+    super(sites)
+    this.run(30_000)
+  }
+
+  typed(at: string, method: string, params: unknown) {
+    return this.answer(at, method, OPERATIONS[method as Method].params.parse(params) as object)
+  }
+
+  /** Returns the exit status of a command, and all that it prints. */
+  async type(line: string, peer = 'aa-1'): Promise<string> {
+    const io = fakeIo({
+      env: { HOME: '/nonexistent' },
+      nowMs: () => this.world.nowMs,
+      sleep: (ms) => Promise.resolve(this.run(ms)),
+      connect: () =>
+        ok({
+          hello: { version: VERSION, protocol: CONTROL_MAJOR, peer },
+          isClosed: () => false,
+          close: () => {},
+          ask: (method, params) => {
+            const outcome = this.typed(peer, method, params)
+            return Promise.resolve(outcome.ok ? ok({ value: outcome.value, asOf: '' }) : outcome)
+          },
+        }),
+    })
+    return `${await runCli(line.split(' '), io)} ${io.stderr}${io.stdout}`
+  }
+
+  /** Returns the hosts that protect the image from deletion, and that have chunks. */
+  keepers(kind = 'pin'): string {
+    return this.cluster.hosts
+      .filter(({ chunks, node }) => {
+        const owners = node?.context.retention.references().get(this.image) ?? []
+        return owners.some((each) => each.kind === kind) && chunks.held().size >= 24
+      })
+      .map(({ terms }) => terms.name)
+      .join(' ')
+  }
+
+  problem(): string {
+    const all = this.value<Answer<'problems'>>('aa-1', 'problems', {})
+    const found = all.find(({ kind }) => kind === 'few-image-copies')
+    return found === undefined ? '' : `${found.title}. ${found.text}`
+  }
+
+  remove(name: string): void {
+    this.host(name).cutPower()
+    this.run(90_000)
+    must(this.typed('aa-1', 'peer.remove', { name, force: true }))
+  }
+}
+
+const site = (name: string, peers = 1, more = {}) => ({ name, peers, ...more })
+
+test.serial('copies spread over sites, survive pruning, and follow the number until the unpin', async (t) => {
+  const mesh = new Keepers(site('aa', 3, { witnesses: 1 }), site('bb', 1, { metered: true }), site('cc'))
+  t.regex(await mesh.type('image pin base --copies 0'), /^2 .*1 or more/)
+  t.regex(await mesh.type('image pin base --copies 5'), /^2 .*only 4 hosts may hold base/)
+  t.regex(await mesh.type('image pin base --copies 2 --peer bb-1'), /^2 .*--peer/)
+  t.regex(await mesh.type('image pin none --copies 2'), /^8 /)
+  t.regex(await mesh.type('image pin base --copies 2 --dry-run'), /^0 .*aa-1, ?cc-1/s)
+  t.is(mesh.keepers(), '')
+
+  t.regex(await mesh.type('image pin base --copies 2'), /^0 .*keepers: +aa-1,cc-1\n/s)
+  t.regex(await mesh.type('image pin aa/base --copies 4', 'cc-1'), /^0 .*keepers: +aa-1,aa-2,bb-1,cc-1\n/s)
+  mesh.run(120_000)
+  t.is(mesh.keepers(), 'aa-1 aa-2 bb-1 cc-1')
+  t.regex(await mesh.type('image pin base --copies 3'), /^0 .*keepers: +aa-.,bb-1,cc-1\n/s)
+  t.regex(await mesh.type('image show base'), /aa-., ?bb-1, ?cc-1/)
+  t.regex(await mesh.type('image list'), /aa-., ?bb-1, ?cc-1/)
+
+  t.regex(await mesh.type('image rm base --yes'), /^0 /)
+  for (const { terms } of mesh.cluster.hosts) await mesh.type('image prune --force --yes', terms.name)
+  t.regex(mesh.keepers(), /^aa-. bb-1 cc-1$/)
+  t.regex(await mesh.type('image copies', 'bb-1'), /^0 .*base .* aa +3 /s)
+
+  t.regex(await mesh.type('image unpin base', 'cc-1'), /^0 .*pinned: +no/s)
+  mesh.run(5_000)
+  t.is(mesh.keepers(), '')
+  await mesh.type('image prune --yes', 'cc-1')
+  t.false(mesh.host('cc-1').manifests.has(mesh.image))
+})
+
+longSerial('a silent keeper is replaced only once it is lost, and the surplus is released', async (t) => {
+  const mesh = new Keepers(site('aa', 2), site('bb'))
+  t.regex(await mesh.type('image pin base --copies 2'), /^0 .*keepers: +aa-1,bb-1\n/s)
+  const { rpc } = mesh.context('aa-1')
+  const sent: string[] = []
+  rpc.onSent = (_, method) => void sent.push(method)
+  mesh.run(120_000)
+  mesh.cluster.network.cutSite('bb')
+  mesh.run(LOST_MS - 300_000)
+  t.false(sent.some((method) => method.startsWith('image.')))
+  t.is(mesh.keepers(), 'aa-1 bb-1')
+  t.is(mesh.problem(), '')
+  mesh.run(480_000)
+  t.is(mesh.keepers(), 'aa-1 aa-2 bb-1')
+  mesh.cluster.network.heal('bb')
+  mesh.run(300_000)
+  t.regex(mesh.keepers(), /^aa-. bb-1$/)
+})
+
+test.serial(
+  'a removed keeper is replaced, and status names the image while no host can take it',
+  async (t) => {
+    const mesh = new Keepers(site('aa', 3), site('bb'))
+    t.regex(await mesh.type('image pin base --copies 3'), /^0 /)
+    const spare = mesh.keepers().includes('aa-2') ? 'aa-3' : 'aa-2'
+    mesh.host(spare).chunks.full = true
+    mesh.remove('bb-1')
+    mesh.run(30_000)
+    t.regex(mesh.problem(), /aa\/base has too few copies.*2 of 3/)
+    t.regex(await mesh.type('image pin base --copies 3'), new RegExp(`^7 .*warning: ${spare} .*disk`, 's'))
+    mesh.host(spare).chunks.full = false
+    mesh.run(300_000)
+    t.is(mesh.keepers(), 'aa-1 aa-2 aa-3')
+    t.is(mesh.problem(), '')
+  },
+)
+
+test.serial('a limited site gets a copy only while it has a grant', async (t) => {
+  const mesh = new Keepers(site('aa', 2), site('bb'))
+  must(mesh.typed('aa-1', 'site.limit', { name: 'bb' }))
+  t.regex(await mesh.type('image pin base --copies 3'), /^2 .*only 2 hosts/)
+  t.regex(await mesh.type('image pin base --copies 2'), /^0 .*keepers: +aa-1,aa-2\n/s)
+  t.regex(await mesh.type('image unpin base', 'bb-1'), /^3 /)
+  t.like(mesh.answer('bb-1', 'image.keep', { image: mesh.image }), { ok: false })
+  t.is(mesh.host('bb-1').chunks.held().size, 0)
+  must(
+    mesh.typed('aa-1', 'site.grant', { name: 'bb', grant: { kind: 'role', site: 'aa', role: 'operator' } }),
+  )
+  mesh.run(30_000)
+  t.regex(mesh.keepers(), /^aa-. bb-1$/)
+})
+
+test.serial('a damaged copy does not count until it is repaired', async (t) => {
+  const mesh = new Keepers(site('aa'), site('bb'))
+  t.regex(await mesh.type('image pin base --copies 2'), /^0 /)
+  const { chunks } = mesh.host('bb-1')
+  const [id = ''] = chunks.held().keys()
+  // The repair has to wait while the store is full.
+  chunks.full = true
+  chunks.damage(id)
+  mesh.run(300_000)
+  t.regex(mesh.problem(), /1 of 2; bb-1 has a damaged copy/)
+  chunks.full = false
+  mesh.run(600_000)
+  t.is(mesh.problem(), '')
+  t.deepEqual(mesh.value('bb-1', 'image.vouch', { images: [mesh.image] }), { held: [true] })
+})
+
+test.serial('a sleeping keeper counts, and a sleeping host is not chosen', async (t) => {
+  const mesh = new Keepers(site('aa'), site('bb', 2))
+  t.regex(await mesh.type('image pin base --copies 3'), /^0 /)
+  t.regex(await mesh.type('peer sleep bb-2', 'bb-1'), /^0 /)
+  mesh.run(60_000)
+  t.regex(await mesh.type('image pin base --copies 3'), /^0 .*keepers: +aa-1,bb-1,bb-2\n/s)
+  await mesh.type('image unpin base')
+  t.regex(await mesh.type('image pin base --copies 3'), /^7 .*bb-2 is asleep/s)
+})
+
+test.serial('below the level of copies a pin is refused, and a fleet still replaces a keeper', async (t) => {
+  const older = { levelMax: IMAGE_COPIES - 1 }
+  const mesh = new Keepers(site('aa', 3, older), site('bb', 1, older), site('cc', 1, older))
+  t.regex(await mesh.type('image pin base --copies 2'), /^4 .*copies of images/)
+  t.regex(await mesh.type('image pin base'), /^0 /)
+  t.regex(await mesh.type('image unpin base'), /^0 .*pinned: +no/s)
+  publish(mesh, { sites: {}, template: { vm: { disks: [{ image: 'base' }] } } })
+  mesh.run(5_000)
+  t.is(mesh.keepers('fleet'), 'aa-1 bb-1 cc-1')
+  mesh.remove('cc-1')
+  mesh.run(30_000)
+  t.regex(mesh.keepers('fleet'), /^aa-1 aa-. bb-1$/)
+})
