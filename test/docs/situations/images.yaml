@@ -1,4 +1,4 @@
-hosts: [quay]
+hosts: [quay, mast]
 before: |
   head -c 4M /dev/urandom > router.raw
   qemu-img convert -O qcow2 router.raw router.qcow2
