@@ -33,7 +33,8 @@ test('a download is listed with its bytes and sources while it runs, and only on
     t.is(applied.code, 0, applied.out)
     t.like(
       seen.findLast(({ wireBytes }) => wireBytes > 0),
-      { totalBytes: BYTES, sources: 1 },
+      // The three hosts of harbour keep the revision, because no other site answered when it was published.
+      { totalBytes: BYTES, sources: 3 },
     )
     t.deepEqual(must(await show({ downloads: true })).downloads, [])
     t.false('downloads' in must(await show({})))
