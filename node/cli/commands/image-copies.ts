@@ -37,7 +37,8 @@ export async function pinCopies(session: Session, copies: number): Promise<numbe
   const endMs = io.nowMs() + afterMs
   let noted = ''
   // Only the mesh's leader sets `copying`, so the command also waits while there is no leader.
-  while (!dryRun && answered.value.copying !== false) {
+  const isPending = (): boolean => !dryRun && answered.value.copying !== false
+  while (isPending()) {
     const text = copiesText(answered.value)
     if (io.nowMs() >= endMs) {
       const next = `the pin stays, and ${text}; see godwit image copies`
