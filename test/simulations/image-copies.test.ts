@@ -104,7 +104,7 @@ longSerial('a silent keeper is replaced only once it is lost, and the surplus is
   t.regex(await mesh.type('image pin base --copies 2'), /^0 .*keepers: +aa-1,bb-1\n/s)
   const { rpc } = mesh.context('aa-1')
   const sent: string[] = []
-  rpc.onSent = (_, method) => void sent.push(method)
+  Object.assign(rpc, { onSent: (_: string, method: string) => void sent.push(method) })
   mesh.run(120_000)
   mesh.cluster.network.cutSite('bb')
   mesh.run(LOST_MS - 300_000)
