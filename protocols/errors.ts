@@ -85,9 +85,8 @@ export type Failure =
   | { code: 'ADDRESS_IN_USE'; address: string }
   | { code: 'TOOL_MISSING'; tool: string; package: string }
   /**
-   * `pending` means that the command is in a log, and may be carried out once the disk can be written again. `vm` is a
-   * VM that cannot leave `host` because the disk is full. `isUserFile` means that the user has chosen `path`, so that it
-   * need not be on a disk with images.
+   * `pending` means that the command is in a log, and may be carried out once the disk can be written again.
+   * `isUserFile` means that the user has chosen `path`, so that it need not be on a disk with images.
    */
   | {
       code: 'DISK_FULL'

@@ -39,7 +39,8 @@ import type { HostFacts } from './history/host-facts.ts'
 import { joinLinks, type SiteLink } from './link-meter.ts'
 import type { SiteTraffic } from './site-traffic.ts'
 import type { RouterFault, Routers } from '../drivers/network/router.ts'
-import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
+import { percentComplete } from '../vm/incomplete.ts'
+import { type IncompleteMark, marksOf, type VmMarks } from '../vm/vm-marks.ts'
 import { DISK_ALARMS } from './history/disk-trend.ts'
 import { fleetReports } from '../state/site-fleets.ts'
 import { inProject, projectOf } from '../state/projects.ts'
@@ -272,15 +273,21 @@ const diskAlarms = (
   (diskTrend?.fullMs ?? Infinity) - wallMs < DISK_ALARMS.dueMs,
 ]
 
+const PROGRESS_STEP_PERCENT = 5
+
 /**
  * A JSON replacer that removes values that change all the time. `safeAt` changes with each replica, and `why` with each
- * attempt, so only their presence counts. The progress of an incomplete VM does not count at all. For a lasting fault of a copy, a late replica or a VM that is down, other
+ * attempt, so only their presence counts. For a lasting fault of a copy, a late replica or a VM that is down, other
  * sites choose their advice by `cause`, so there the cause counts. Its `image` may be another one at each attempt.
- * A general cause stands for many reasons, so the words of its `why` count too, without their figures.
+ * A general cause stands for many reasons, so the words of its `why` count too, without their figures. The progress of
+ * an incomplete VM counts in steps, because other sites would otherwise show its first figure for hours.
  */
 function lastingFacts(this: Record<string, unknown>, key: string, value: unknown): unknown {
-  if (key === 'safeAt' || key === 'image' || key === 'stalled') return value !== undefined
-  if (key === 'doneBytes' || key === 'leftMs') return undefined
+  if (key === 'safeAt' || key === 'image') return value !== undefined
+  if (key === 'incomplete' && value !== undefined) {
+    const mark = value as IncompleteMark
+    return [Math.floor(percentComplete(mark) / PROGRESS_STEP_PERCENT), 'leftMs' in mark, 'stalled' in mark]
+  }
   if (key !== 'cause' && key !== 'why') return value
   const { cause, kind, since, state } = this
   const isLasting = since !== undefined || kind === 'late' || state === 'failed' || state === 'stopped'

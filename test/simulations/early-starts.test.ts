@@ -76,6 +76,10 @@ test.serial('a VM starts long before its image has arrived, and refuses what nee
     }
 
     await shops.type('vm protect shop/web --replica office --rpo 30s')
+    await shops.terminals.sleep(50_000)
+    t.regex(await shops.type('events', 0, 'shop-1'), /behind: it has started early, and is not complete yet/)
+    // The office follows the progress too.
+    t.regex((await shops.type('status')).replaceAll(/\s+/g, ' '), /early: [3-5]\d% of its .* in about/)
     await shops.type('wait shop/web --for complete --timeout 10m')
     await shops.type('vm snapshot create shop/web one')
     await shops.until('it has a replica', async () => (await shops.shown('web'))['safeAt'])

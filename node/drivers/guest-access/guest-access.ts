@@ -124,7 +124,7 @@ export class GuestAccess {
     if (commands.length > 0 && this.#noted.get(id) !== commands.join('\n')) {
       if (this.#noted.size >= GUESTS_NOTED_MAX) this.#noted.clear()
       this.#noted.set(id, commands.join('\n'))
-      const text = `the checks of a move run ${commands.length === 1 ? 'a command' : `${commands.length} commands`} in ${name}`
+      const text = `the checks of a move or a drill run ${commands.length === 1 ? 'a command' : `${commands.length} commands`} in ${name}`
       this.#ports.events.record('guest-entered', { vm: id, name, text })
     }
     tryChecks(this.#ports, guest, checks, done)

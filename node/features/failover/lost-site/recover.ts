@@ -132,9 +132,9 @@ function* atTarget(
   return yield* passTo(context, peer, withParams(call, { to: host ?? to }), PLAN_MS)
 }
 
-type Terms = Pick<Params<'recovery.take'>, 'early' | 'from'>
+type TakeOptions = Pick<Params<'recovery.take'>, 'early' | 'from'>
 
-function* recoverAll(context: Context, job: Job, terms: Terms, plan: Plan): Routine<JobResult> {
+function* recoverAll(context: Context, job: Job, terms: TakeOptions, plan: Plan): Routine<JobResult> {
   const report = new Report(context, job, plan)
   for (const step of plan.steps) {
     if (job.signal.aborted) break
@@ -144,7 +144,12 @@ function* recoverAll(context: Context, job: Job, terms: Terms, plan: Plan): Rout
 }
 
 /** Has a VM's new host recover the VM, and returns the VM's resulting state as text for the report. */
-function* recoverVm(context: Context, job: Job, terms: Terms, { point, spec, vm }: Step): Routine<string> {
+function* recoverVm(
+  context: Context,
+  job: Job,
+  terms: TakeOptions,
+  { point, spec, vm }: Step,
+): Routine<string> {
   const { id: name, lostMs, start, toId } = vm
   const params = { ...terms, name, point: point.id, spec, start, lostMs: lostMs ?? 0 }
   job.phase('starting')

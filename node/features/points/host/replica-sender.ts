@@ -194,7 +194,7 @@ export class ReplicaSender {
     const late = streams.find(({ isLate }) => isLate)
     return {
       ...(safeMs >= 0 && { safeAt: new Date(safeMs).toISOString() }),
-      ...(late && { unprotected: { kind: 'late', ...forGossip(whyLate(late)) } }),
+      ...(late && { unprotected: { kind: 'late', ...forGossip(this.#whyLate(late)) } }),
     }
   }
 
@@ -426,8 +426,19 @@ export class ReplicaSender {
     stream.isLate = isLate
     const { name } = grant
     if (isLate)
-      events.record('replica-late', { vm, name, rpo: rule.rpo ?? DEFAULT_RPO, why: whyLate(stream).why })
+      events.record('replica-late', {
+        vm,
+        name,
+        rpo: rule.rpo ?? DEFAULT_RPO,
+        why: this.#whyLate(stream).why,
+      })
     else events.record('replica-current', { vm, name, target })
+  }
+
+  #whyLate(stream: Stream): Reason {
+    return this.#ports.drivers.whyNotCaptured(stream.vm)?.code === 'VM_INCOMPLETE'
+      ? because('temporary', 'it has started early, and is not complete yet')
+      : whyLate(stream)
   }
 
   #newest({ epoch, vm }: Grant): Holding | undefined {

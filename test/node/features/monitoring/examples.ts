@@ -248,9 +248,6 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       incomplete: { doneBytes: 2 * 2 ** 30, totalBytes: 20 * 2 ** 30, stalled: 'no holder answers' },
     }),
   ),
-  'incomplete-vm': known(
-    vmWith({ incomplete: { doneBytes: 2 * 2 ** 30, totalBytes: 20 * 2 ** 30, leftMs: 3_000_000 } }),
-  ),
   'running-twins': known(
     {},
     {
@@ -258,6 +255,9 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
         at < 2 ? { ...vm, id: `k3v9x2ab-01MCC5SBNWBBWSW86229KZ0ES${at}` } : vm,
       ),
     },
+  ),
+  'incomplete-vm': known(
+    vmWith({ incomplete: { doneBytes: 2 * 2 ** 30, totalBytes: 20 * 2 ** 30, leftMs: 3_000_000 } }),
   ),
   'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
   'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
