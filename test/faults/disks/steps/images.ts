@@ -64,6 +64,22 @@ export const IMAGE_STEPS: Steps = {
       await checkImage(world, name)
     },
   },
+  'image-copies': {
+    uses: ['image.copies.set'],
+    async run(world, guest) {
+      const name = await someImage(world)
+      await perhapsInMerge(world, guest)
+      await world.type(`image pin ${name} --copies ${world.hosts.length}`)
+      // A copy counts only when it is synced, so it outlives a power cut right after the command.
+      await world.hill.cutPower()
+      await world.hill.start()
+      await world.reunite()
+      for (const host of world.hosts) await world.type('image prune --yes', host)
+      for (const host of world.hosts) await world.type(`image verify ${name}`, host)
+      await world.type(`image unpin ${name}`)
+      await checkImage(world, name)
+    },
+  },
   'image-remove': {
     uses: ['image.remove', 'image.prune'],
     async run(world, guest) {
