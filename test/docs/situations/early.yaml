@@ -2,13 +2,12 @@ hosts: [quay, mast]
 guest: none
 config:
   quay:
-    transfer: { limits: 20Mbit }
+    transfer: { limits: [{ rate: 20Mbit }] }
 before: |
   lab qcow2 tiny.qcow2
   qemu-img convert -O raw tiny.qcow2 archive.raw
   head -c 128M /dev/urandom >> archive.raw
   godwit image import archive archive.raw
-  lab until 'ssh mast godwit image list | grep archive'
 commands:
   godwit status:
     before: lab until 'godwit status | grep "in about"'
