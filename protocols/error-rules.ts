@@ -977,7 +977,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 4,
     say: (f) =>
-      `${f.vm} has started early, and ${size(f.missingBytes)} of its disks are still to come${f.leftMs === undefined ? '' : `, in about ${span(Math.max(1_000, f.leftMs) || f.leftMs)}`}`,
+      `${f.vm} has started early, and ${size(f.missingBytes)} of its disks are still to come${f.leftMs === undefined ? '' : `, in about ${span(f.leftMs)}`}`,
     next: (f) => `godwit wait ${f.vm} --for complete`,
   },
   QUEUE_FULL: {

@@ -11,5 +11,5 @@ export function describeIncomplete(mark: IncompleteMark): string {
   const { doneBytes, leftMs, stalled, totalBytes } = mark
   const text = `${percentComplete(mark)}% of its data is here, ${size(totalBytes - doneBytes)} to come`
   if (stalled !== undefined) return `${text}, but ${stalled}`
-  return leftMs === undefined ? text : `${text} in about ${span(Math.ceil(leftMs / 1_000) * 1_000)}`
+  return leftMs === undefined ? text : `${text} in about ${span(leftMs)}`
 }

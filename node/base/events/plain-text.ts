@@ -61,6 +61,7 @@ const REQUESTS: Readonly<Record<string, string>> = {
   'raft.transfer': 'change the leader of a group',
   'signature.present': 'accept a signature',
   'image-name': 'name an image',
+  'image-unpin': 'end the pin of an image on several hosts',
   'image-keepers': 'choose the hosts that keep an image',
   'image-damaged': 'report a damaged copy of an image',
   'image.copies.set': 'pin an image on several hosts',

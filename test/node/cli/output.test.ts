@@ -74,7 +74,7 @@ test('tables have these columns', async (t) => {
     ],
     [
       ['image', 'show', 'debian-12'],
-      'name:       debian-12\nid:         abababababab\nsize:       4 GiB\ndata:       900 MiB\nhere:       all\nheld:       300 MiB\npinned:     yes\nused by:    web,db\nseen:       now\nchunks:     3600\nmissing:    0\nsite:       harbour\nkept for:   vm web,pin\npublished:  -\nkind:       disk\narch:       -\ndigest:     -\n',
+      'name:       debian-12\nid:         abababababab\nsize:       4 GiB\ndata:       900 MiB\nhere:       all\nheld:       300 MiB\npinned:     yes\nused by:    web,db\nseen:       now\nchunks:     3600\nmissing:    0\nsite:       harbour\nkept for:   vm web,pin\npublished:  -\nkind:       disk\narch:       -\ndigest:     -\ncopies:     -\nkeepers:    -\n',
     ],
     [
       ['image', 'pull', 'debian-12', '--dry-run'],

@@ -141,7 +141,7 @@ export class IncompleteImages implements Incomplete {
     return {
       doneBytes: totalBytes - missingBytes,
       totalBytes,
-      ...(bytesPerMs > 0 && { leftMs: Math.round(missingBytes / bytesPerMs) }),
+      ...(bytesPerMs > 0 && { leftMs: 1_000 * Math.ceil(missingBytes / bytesPerMs / 1_000) }),
       ...(failure && {
         stalled: failure.code === 'NO_SOURCE' ? 'no holder answers' : describeFailure(failure),
       }),

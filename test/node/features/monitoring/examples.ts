@@ -213,21 +213,6 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       others: ['image debian-12'],
     },
   }),
-  'few-image-copies': known(
-    {},
-    {
-      imageCopies: [
-        {
-          id: 'a'.repeat(64),
-          name: 'debian-13',
-          site: 'head-office',
-          copies: 3,
-          keepers: ['heron', 'quay'],
-          reasons: ['tern is lost'],
-        },
-      ],
-    },
-  ),
   'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
@@ -294,6 +279,21 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   ),
   'unarmed-vm': copy('in-sync', 'its site has no witness'),
   'lagging-copy': copy('catching-up', 'its copy is catching up'),
+  'few-image-copies': known(
+    {},
+    {
+      imageCopies: [
+        {
+          id: 'a'.repeat(64),
+          name: 'debian-13',
+          site: 'head-office',
+          copies: 3,
+          keepers: ['heron', 'quay'],
+          reasons: ['tern is lost'],
+        },
+      ],
+    },
+  ),
   'stopped-rollout': fleet({
     state: 'failed',
     why: 'revision 4 has failed at arlon',

@@ -1,0 +1,44 @@
+/** Beside a peer of 0.2.0, early starts and copies of images are refused, and a drill still works. Real processes. */
+import { createGuest, importGuest, vmNamed } from '../e2e/guests.ts'
+import { Mesh, must, until } from '../e2e/support.ts'
+import { longSerial } from '../tier.ts'
+import { FOURTH, launcherOf } from './released.ts'
+
+longSerial('early starts and copies of images need all peers upgraded', async (t) => {
+  t.timeout(600_000)
+  const mesh = new Mesh()
+  t.teardown(() => mesh.close())
+  const old = await mesh.peer('old', 'hill', { driver: 'tcg', launcher: launcherOf(FOURTH) })
+  const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg' })
+  await mesh.form(old, crane)
+  const type = (line: string) => mesh.godwit(crane, line.split(' '), { limitMs: 120_000 })
+  await importGuest(mesh, old, 'guest')
+  await importGuest(mesh, old, 'other', { randomMiB: 16, seed: 2 })
+  await createGuest(mesh, old, 'web', 'guest')
+  must(await type('vm protect hill/web --replica harbour --rpo 15s'))
+  await until('a replica', async () => (await vmNamed(mesh, crane, 'web'))?.safeAt !== undefined, 120_000)
+
+  const create = 'vm create files --image hill/other --memory 32MiB --early --yes'
+  const pin = 'image pin hill/guest --copies 2'
+  for (const [line, feature] of [
+    [create, /early starts/],
+    ['vm failover hill/web --as fork --to crane --force --early --yes', /early starts/],
+    ['site recover hill --to harbour --force --early --yes', /early starts/],
+    ['token create --replaces old --early', /early starts/],
+    [pin, /copies of images/],
+  ] as const) {
+    const { code, err } = await type(line)
+    t.log(err)
+    t.not(code, 0, line)
+    t.regex(err, feature, line)
+  }
+  t.is(await vmNamed(mesh, crane, 'files'), undefined)
+  t.regex(must(await type('site recover hill --to harbour --drill --yes')).out, /web +ok/)
+
+  await mesh.upgrade(old)
+  await until('the level to rise', async () => (await type(`${pin} --dry-run`)).code === 0, 120_000)
+  t.regex(must(await type(pin)).out, /has 2 of 2 copies, on crane and old/)
+  await until('the early start', async () => (await type(create)).code === 0, 120_000)
+  must(await type('wait files --for complete'))
+  must(await type('vm snapshot create files first'))
+})
