@@ -27,7 +27,7 @@ class Early extends Shops {
     this.cluster.network.links.setUplink(site, 1)
   }
 
-  async shown(name: string): Promise<Record<string, any>> {
+  async shown(name: string) {
     const { out } = await this.terminals.type(this.cluster.host('shop-1'), ['vm', 'show', name, '--json'])
     return JSON.parse(out).item.vm
   }

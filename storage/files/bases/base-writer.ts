@@ -113,7 +113,7 @@ export class BaseWriter {
             this.#segments.set(segment, open(pathOf(this.#order.segments, segment), 'r'))
       }
       await Promise.all(this.#segments.values())
-      for (const resume of [...this.#waiting]) resume()
+      for (const resume of this.#waiting) resume()
     }
   }
 

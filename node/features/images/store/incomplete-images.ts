@@ -56,8 +56,8 @@ type Ports = {
   readonly quota: Pick<StorageQuota, 'watch'>
   readonly store: Store
   /** Returns whether anything on this peer refers to the image, or may do so. */
-  isNeeded(image: ImageId): boolean
-  completed(image: ImageId): void
+  readonly isNeeded: (image: ImageId) => boolean
+  readonly completed: (image: ImageId) => void
 }
 
 type Entry = {

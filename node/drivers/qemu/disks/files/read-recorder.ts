@@ -52,7 +52,7 @@ export class ReadRecorders {
   }
 
   take(vm: VmId): number[][] {
-    const reads: number[][] = []
+    const reads: (number[] | undefined)[] = []
     for (const [slot, { order, server }] of this.#vms.get(vm) ?? []) {
       server.stopListening()
       reads[slot] = [...order]
