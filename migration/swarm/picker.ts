@@ -476,7 +476,7 @@ function requestChunks(download: DownloadState, source: Source, nowMs: number, e
   if (order !== undefined && order.missed.size > 0)
     for (const index of missedFor(download, order, source))
       if (roomWithin(REQUESTS_PER_SOURCE_MAX) > 0) request(index)
-  const allowed = order === undefined ? budget : budgetWithin(order, budget, nowMs)
+  const allowed = order === undefined ? budget : budgetWithin(order, source, frameBytes, nowMs)
   // A message for each chunk would cost a tenth of the CPU of a fast link, so requests are collected.
   const isWorthwhile = roomWithin(allowed) >= Math.min(REQUEST_BATCH_MAX, Math.floor(allowed / 8))
   const count = indexes.length + (isWorthwhile ? roomWithin(allowed) : 0)

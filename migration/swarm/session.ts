@@ -298,9 +298,10 @@ export class Session {
 
   /**
    * Reports the held chunks, a section at a time, so that a large image does not cost the store all look-ups at once.
+   * The first section is short, because the downloader requests nothing before it has a section.
    */
   #sendHave(chunks: Chunks, from: number): void {
-    const until = Math.min(chunks.count, from + SECTION_CHUNKS)
+    const until = Math.min(chunks.count, from + (from === 0 ? LOOKUP_IDS : SECTION_CHUNKS))
     const send = (section: Section): void => {
       this.outbox.send(encode({ kind: 'have', total: chunks.count, ...section }))
       if (until < chunks.count) this.#sendHave(chunks, until)

@@ -215,6 +215,9 @@ export function oldestRequestMs(source: Source, nowMs: number): number {
   return nowMs
 }
 
+/** A chunk has waited in a queue if it took more than this many of the source's shortest round trips. */
+const QUEUED_TRIPS = 1.5
+
 /** Updates the measured speed and round trip with a delivered chunk. */
 export function recordDelivery(
   source: Source,
@@ -236,8 +239,10 @@ export function recordDelivery(
   const tookMs = Math.max(1, nowMs - asked.atMs)
   source.rttMs = source.bytesPerMs === 0 ? tookMs : Math.min(source.rttMs, tookMs)
   const sample = (source.deliveredBytes - asked.deliveredBefore) / Math.max(1, nowMs - asked.deliveredAtMs)
-  // The speed estimate rises at once and falls slowly. A sample that was limited by too few requests does not lower it.
+  // The speed estimate rises at once and falls slowly. A sample does not lower it if the link was not the limit, because
+  // too few chunks were requested, or because they were so small that they did not queue.
+  const hasQueued = tookMs > QUEUED_TRIPS * source.rttMs
   if (sample > source.bytesPerMs) source.bytesPerMs = sample
-  else if (!asked.isUnderBudget) source.bytesPerMs += (sample - source.bytesPerMs) / 16
+  else if (!asked.isUnderBudget && hasQueued) source.bytesPerMs += (sample - source.bytesPerMs) / 16
   return asked
 }

@@ -14,7 +14,7 @@ import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../../protocols/limits.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
-import { attempt, cancellable, parallel, type Routine, waitFor } from '../../base/routine.ts'
+import { attempt, cancellable, parallel, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { FolderUsage } from '../../drivers/disks.ts'
 import type { Ports } from '../../ports.ts'
 import type { Rpc } from '../../rpc/rpc.ts'
@@ -42,6 +42,9 @@ type Counted = {
   /** The peers that have taken part in the download of the manifest. */
   readonly peers: readonly PeerId[]
 }
+
+/** A peer's promise to keep an image, with the order of reads that a drill has recorded for it. */
+type Promised = { readonly peer: PeerId; readonly image: ImageId; readonly reads: number[] }
 
 /** The most peers that are asked to keep the images. */
 const ASKED_MAX = 16
@@ -74,20 +77,21 @@ function* tryToBegin(
   const { incomplete } = host.retention
   if (driverOf(specOf(vm)) !== QEMU) return 'a container cannot start early'
   const images = new Set(vm.disks.map(({ image }) => image).filter((image) => image !== BLANK.image))
+  // Known holders count the chunks of new images while the manifests are on their way. Both take seconds.
+  const newImages = [...images].filter((image) => !host.ports.manifests.has(image))
+  const asking = yield* spawn(askToHold(host, vm, holders, newImages))
   const all = yield* parallel(images, (image) => count(host, image, holders, signal))
   const lacking = all.filter(({ image, missingBytes }) => missingBytes > 0 && !incomplete.has(image))
   if (lacking.length === 0) return undefined
   const noRoom = yield* whyNoRoom(host, vm, lacking)
   if (noRoom !== undefined) return noRoom
 
-  const others = [...lacking.flatMap(({ peers }) => peers), ...host.ports.transport.connected()]
-  const asked = [...new Set(holders.length > 0 ? holders : others)].slice(0, ASKED_MAX)
-  const params = { host: host.ports.transport.self, name: vm.name, images: lacking.map(({ image }) => image) }
-  const answers = yield* parallel(asked, function* (peer) {
-    const answer = yield* attempt(ask(host, peer, 'early.hold', params, { timeoutMs: HOLD_MS }))
-    return answer.ok ? answer.value.held.map((held) => ({ ...held, peer })) : []
-  })
-  const holds = Map.groupBy(answers.flat(), ({ image }) => image)
+  const promised = yield* asking.join()
+  const open = lacking.filter(({ image }) => !promised.some((each) => each.image === image))
+  const others = [...open.flatMap(({ peers }) => peers), ...host.ports.transport.connected()]
+  const openImages = open.map(({ image }) => image)
+  promised.push(...(yield* askToHold(host, vm, holders.length > 0 ? holders : others, openImages)))
+  const holds = Map.groupBy(promised, ({ image }) => image)
   if (lacking.some(({ image }) => !holds.has(image))) return 'no peer has promised to keep all of its data'
 
   const totalBytes = all.reduce((sum, { dataBytes }) => sum + dataBytes, 0)
@@ -98,6 +102,22 @@ function* tryToBegin(
     yield* incomplete.add({ ...kept, vm: vm.vm, name: vm.name, totalBytes, missingBytes })
   }
   return undefined
+}
+
+/** Asks peers to keep images for this host, and returns their promises. */
+function* askToHold(
+  host: Host,
+  { name }: Vm,
+  peers: readonly PeerId[],
+  images: ImageId[],
+): Routine<Promised[]> {
+  if (images.length === 0) return []
+  const params = { host: host.ports.transport.self, name, images }
+  const answers = yield* parallel([...new Set(peers)].slice(0, ASKED_MAX), function* (peer) {
+    const answer = yield* attempt(ask(host, peer, 'early.hold', params, { timeoutMs: HOLD_MS }))
+    return answer.ok ? answer.value.held.map((held) => ({ ...held, peer })) : []
+  })
+  return answers.flat()
 }
 
 function* count(

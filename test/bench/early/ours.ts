@@ -14,7 +14,7 @@ import type { PointView } from '../../../node/rpc/operations/points.ts'
 import { itemOf, names, type Peer, until } from '../../e2e/support.ts'
 import { linkBytes } from '../migrate/link-bytes.ts'
 import { Hosts } from './hosts.ts'
-import { type Boot, MACHINE, openLans, secondsSince, SLOW_MS, untilCommit } from './setting.ts'
+import { type Boot, MACHINE, openLans, secondsSince, settle, SLOW_MS, untilCommit } from './setting.ts'
 
 type Name = 'early' | 'recorded'
 type Print = (line: string) => void
@@ -51,6 +51,11 @@ export async function* measureOurs(
     for (const [name, spare] of spares) {
       if (name === 'recorded') {
         await hosts.type(vault, `site recover ${home.site} --to ${vault.site} --drill`)
+        await until(
+          'the clone to be deleted',
+          () => names(join(vault.folder, 'disks', 'bases')).length === 0,
+          SLOW_MS,
+        )
         print('the drill has ended')
       }
       yield [name, await failOver(hosts, id, spare)]
@@ -105,6 +110,7 @@ async function failOver(hosts: Hosts, id: string, spare: Peer): Promise<Boot> {
     120_000,
   )
 
+  await settle()
   const bytesBefore = await linkBytes(lab)
   const startMs = performance.now()
   await hosts.type(spare, line)

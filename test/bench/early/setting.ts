@@ -1,8 +1,10 @@
 /** Defines what all measured boots share: the virtual machine, the link, and the moment at which a boot has ended. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { textOf } from '../../../node/base/files.ts'
 import { until } from '../../e2e/support.ts'
 import { ledgerLines } from '../../guest/server-image.ts'
 import { type Lab, openLab } from '../../lab/lab.ts'
+import { run } from '../../lab/namespaces.ts'
 
 export const LINK = { rateMbit: 20, rttMs: 80 }
 /** The limit for a boot under TCG, and for each step that handles the whole disk. */
@@ -34,6 +36,12 @@ export const openLans = (origin: readonly string[], far: readonly string[], link
     ],
     ...link,
   })
+
+/** Waits until the machine has written and freed what the preparation of a boot has left, which would slow the boot down. */
+export async function settle(): Promise<void> {
+  await run(['sync'], SLOW_MS)
+  await sleep(10_000)
+}
 
 export const secondsSince = (startMs: number): number => (performance.now() - startMs) / 1_000
 

@@ -20,7 +20,7 @@ import { run } from '../../lab/namespaces.ts'
 import { machineConfig } from '../../node/drivers/qemu/machines.ts'
 import { linkBytes } from '../migrate/link-bytes.ts'
 import { inFolder } from '../swarm/setting.ts'
-import { type Boot, MACHINE, openLans, secondsSince, untilCommit } from './setting.ts'
+import { type Boot, MACHINE, openLans, secondsSince, settle, untilCommit } from './setting.ts'
 
 const NBD_PORT = '10809'
 /** Copy-on-read fetches a whole cluster of the overlay in parallel requests, so this size is QEMU's read-ahead. */
@@ -85,6 +85,7 @@ async function boot(
     word.includes('"node-name":"disk0"') ? blocks.slice(1) : word,
   )
   const [command = '', ...words] = [...prefix, 'qemu-system-x86_64', ...args]
+  await settle()
   const startMs = performance.now()
   const qemu = spawn(command, words, { stdio: ['ignore', 'ignore', 'inherit'] })
   const ended = once(qemu, 'exit')

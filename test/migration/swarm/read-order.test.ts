@@ -23,20 +23,32 @@ function reading(fetched: Image, recorded: number[] = [], stage = new Stage(1, L
   return { stage, source, peer, stored, miss, join: () => stage.fetch(peer, fetched, [source], { reader }) }
 }
 
-test('a missed chunk arrives within two round trips, and the chunks behind it follow', (t) => {
+test('a missed chunk arrives within two round trips, and the chunks around it follow', (t) => {
   const { join, miss, peer, stage, stored } = reading(image)
   const fetched = join()
   stage.world.run(2_000)
   miss(300)
   for (const index of [500, 400, 200]) t.true(miss(index) < 200, `${index}`)
-  stage.world.run(stage.world.nowMs + 500)
-  t.deepEqual(
-    stored.slice(stored.indexOf(200)).filter((index) => index > 200 && index < 209),
-    range(201, 209),
-  )
+  stage.world.run(stage.world.nowMs + 1_500)
+  for (const index of [500, 400, 200])
+    t.deepEqual(
+      range(index - 3, index + 7).filter((each) => !stored.includes(each)),
+      [],
+    )
   stage.world.run(60_000)
   t.is(reportOf(t, fetched).duplicateBytes, 0)
   t.true(holds(peer, image))
+})
+
+test('the link stays full while a guest misses chunks that take longer than a round trip', (t) => {
+  const { join, miss, stage, stored } = reading(image, [], new Stage(1, { ...LINK, uplinkMbit: 5 }))
+  join()
+  for (let at = 0; stage.world.nowMs < 20_000; at += 7) {
+    miss(at % 600)
+    stage.world.run(stage.world.nowMs + 300)
+  }
+  const share = (stored.length * CHUNK * 8) / (5_000 * stage.world.nowMs)
+  t.true(share > 0.85, `${share}`)
 })
 
 test('a recorded order comes first, at the speed of the link, whatever it names', (t) => {
