@@ -70,8 +70,8 @@ function bootRows(boots: Boots): Row[] {
   return BOOTS.flatMap((name) => {
     const boot = boots[name]
     if (boot === undefined) return []
-    const { pausedS, seconds, startedS, wireBytes } = boot
-    const rows = [lower(name, 'first_commit_s', seconds, 's')]
+    const { guestCpuS, pausedS, seconds, startedS, wireBytes } = boot
+    const rows = [lower(name, 'first_commit_s', seconds, 's'), lower(name, 'guest_cpu_s', guestCpuS, 's')]
     if (wireBytes !== undefined) rows.push(lower(name, 'wire_mib', wireBytes / MIB, 'MiB'))
     if (startedS !== undefined) rows.push(lower(name, 'command_s', startedS, 's'))
     if (pausedS !== undefined) rows.push(lower(name, 'paused_s', pausedS, 's'))

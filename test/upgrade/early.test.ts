@@ -22,8 +22,6 @@ longSerial('early starts and copies of images need all peers upgraded', async (t
   const pin = 'image pin hill/guest --copies 2'
   for (const [line, feature] of [
     [create, /early starts/],
-    ['vm failover hill/web --as fork --to crane --force --early --yes', /early starts/],
-    ['site recover hill --to harbour --force --early --yes', /early starts/],
     ['token create --replaces old --early', /early starts/],
     [pin, /copies of images/],
   ] as const) {
@@ -32,6 +30,10 @@ longSerial('early starts and copies of images need all peers upgraded', async (t
     t.not(code, 0, line)
     t.regex(err, feature, line)
   }
+  // The commands would first say that the VM's host still answers, so the peer is asked directly.
+  const refusal = { ok: false, failure: { code: 'FEATURE_OFF' } }
+  t.like(await mesh.try(crane, 'vm.failover', { name: 'hill/web', force: true, early: true }), refusal)
+  t.like(await mesh.try(crane, 'site.recover', { name: 'hill', to: 'harbour', early: true }), refusal)
   t.is(await vmNamed(mesh, crane, 'files'), undefined)
   t.regex(must(await type('site recover hill --to harbour --drill --yes')).out, /web +ok/)
 

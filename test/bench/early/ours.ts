@@ -7,14 +7,23 @@
  * The guest never runs before the replica is made, so the replica is exactly the disk from which stock QEMU boots. Each empty host is
  * used once, because it keeps the chunks that it has fetched.
  */
-import { rmSync } from 'node:fs'
+import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { PointView } from '../../../node/rpc/operations/points.ts'
 import { itemOf, names, type Peer, until } from '../../e2e/support.ts'
 import { linkBytes } from '../migrate/link-bytes.ts'
 import { Hosts } from './hosts.ts'
-import { type Boot, MACHINE, openLans, secondsSince, settle, SLOW_MS, untilCommit } from './setting.ts'
+import {
+  type Boot,
+  guestCpuSeconds,
+  MACHINE,
+  openLans,
+  secondsSince,
+  settle,
+  SLOW_MS,
+  untilCommit,
+} from './setting.ts'
 
 type Name = 'early' | 'recorded'
 type Print = (line: string) => void
@@ -122,8 +131,9 @@ async function failOver(hosts: Hosts, id: string, spare: Peer): Promise<Boot> {
   const pauses = watchPauses(hosts, spare, fork, booting.signal)
   await untilCommit(join(machines, fork, 'serial.log')).finally(() => booting.abort())
   const seconds = secondsSince(startMs)
+  const guestCpuS = guestCpuSeconds(Number(readFileSync(join(machines, fork, 'pid'), 'utf8')))
   const wireBytes = (await linkBytes(lab)) - bytesBefore
-  return { seconds, wireBytes, startedS, pausedS: await pauses }
+  return { seconds, guestCpuS, wireBytes, startedS, pausedS: await pauses }
 }
 
 /** @returns The seconds for which the VM was paused until the signal, by one look each second. */

@@ -1,4 +1,5 @@
 /** Defines what all measured boots share: the virtual machine, the link, and the moment at which a boot has ended. */
+import { readdirSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { textOf } from '../../../node/base/files.ts'
 import { until } from '../../e2e/support.ts'
@@ -16,6 +17,8 @@ export const MACHINE = { memoryMiB: 512, cpus: 1, machine: 5, cpuModel: 'x86-64-
 export type Boot = {
   /** The time from the command until the first commit. */
   readonly seconds: number
+  /** The CPU time of the guest's processor. Every boot does the same work, so this shows how fast the machine was meanwhile. */
+  readonly guestCpuS: number
   /** The IP packets that had crossed the link by then, with their headers and in both directions. */
   readonly wireBytes?: number
   /** The time after which Godwit's command returned. */
@@ -24,8 +27,8 @@ export type Boot = {
   readonly pausedS?: number
 }
 
-export const describeBoot = ({ seconds, wireBytes = 0 }: Boot): string =>
-  `first commit after ${seconds.toFixed(1)} s and ${(wireBytes / 1024 ** 2).toFixed(0)} MiB on the link`
+export const describeBoot = ({ guestCpuS, seconds, wireBytes = 0 }: Boot): string =>
+  `first commit after ${seconds.toFixed(1)} s, with ${guestCpuS.toFixed(1)} s of the guest's CPU and ${(wireBytes / 1024 ** 2).toFixed(0)} MiB on the link`
 
 /** Opens two LANs with the slow link between them. The disk is in the LAN `origin`, and the empty hosts are in the LAN `far`. */
 export const openLans = (origin: readonly string[], far: readonly string[], link = LINK): Promise<Lab> =>
@@ -41,6 +44,15 @@ export const openLans = (origin: readonly string[], far: readonly string[], link
 export async function settle(): Promise<void> {
   await run(['sync'], SLOW_MS)
   await sleep(10_000)
+}
+
+/** Returns the CPU time of QEMU's busiest thread, which emulates the guest's processor. */
+export function guestCpuSeconds(pid: number): number {
+  const tasks = `/proc/${pid}/task`
+  const nanoseconds = readdirSync(tasks).map(
+    (task) => parseInt(textOf(`${tasks}/${task}/schedstat`, 'utf8')) || 0,
+  )
+  return Math.max(...nanoseconds) / 1e9
 }
 
 export const secondsSince = (startMs: number): number => (performance.now() - startMs) / 1_000

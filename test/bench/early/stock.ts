@@ -20,7 +20,15 @@ import { run } from '../../lab/namespaces.ts'
 import { machineConfig } from '../../node/drivers/qemu/machines.ts'
 import { linkBytes } from '../migrate/link-bytes.ts'
 import { inFolder } from '../swarm/setting.ts'
-import { type Boot, MACHINE, openLans, secondsSince, settle, untilCommit } from './setting.ts'
+import {
+  type Boot,
+  guestCpuSeconds,
+  MACHINE,
+  openLans,
+  secondsSince,
+  settle,
+  untilCommit,
+} from './setting.ts'
 
 const NBD_PORT = '10809'
 /** Copy-on-read fetches a whole cluster of the overlay in parallel requests, so this size is QEMU's read-ahead. */
@@ -34,7 +42,7 @@ export const bootLocally = (image: string): Promise<Boot> =>
     const base = join(folder, 'base.raw')
     await qemuImg('convert', '-W', '-t', 'writeback', '-O', 'raw', image, base)
     const overlay = await createOverlay(folder, base, 'raw', 'extended_l2=on,cluster_size=128k')
-    return { seconds: await boot(folder, [overlayNode('disk0', overlay)], [], false) }
+    return boot(folder, [overlayNode('disk0', overlay)], [], false)
   })
 
 export const bootStreaming = (image: string): Promise<Boot> =>
@@ -54,8 +62,8 @@ export const bootStreaming = (image: string): Promise<Boot> =>
       const backing = { driver: 'qcow2', 'node-name': 'remote', 'read-only': true, file: remote }
       const file = { ...overlayNode('overlay', overlay), backing: 'remote' }
       const disk = { driver: 'copy-on-read', 'node-name': 'disk0', discard: 'unmap', file }
-      const seconds = await boot(folder, [backing, disk], lab.exec('far', 'host'), true)
-      return { seconds, wireBytes: await linkBytes(lab) }
+      const booted = await boot(folder, [backing, disk], lab.exec('far', 'host'), true)
+      return { ...booted, wireBytes: await linkBytes(lab) }
     } finally {
       await lab.close()
     }
@@ -68,13 +76,13 @@ async function createOverlay(folder: string, base: string, format: string, optio
   return { driver: 'file', filename, discard: 'unmap' }
 }
 
-/** @returns The seconds from QEMU's launch until the first commit. */
+/** Times a boot from QEMU's launch until the first commit. */
 async function boot(
   folder: string,
   nodes: readonly object[],
   prefix: readonly string[],
   streams: boolean,
-): Promise<number> {
+): Promise<Boot> {
   const machine = machineConfig({ spec: MACHINE })
   const files = machineFolder(folder, machine.vm)
   mkdirSync(files.path)
@@ -98,7 +106,7 @@ async function boot(
       qmp.close()
     }
     await untilCommit(paths.serialLog, () => checkRuns(qemu))
-    return secondsSince(startMs)
+    return { seconds: secondsSince(startMs), guestCpuS: guestCpuSeconds(qemu.pid ?? 0) }
   } finally {
     qemu.kill('SIGKILL')
     await ended

@@ -1,5 +1,6 @@
 /** Steps with images and volumes, and with what a host keeps of VMs that have left it. */
 import { rmSync } from 'node:fs'
+import type { LocationView } from '../../../../node/rpc/views.ts'
 import { checkImage, checkPoint, checkSnapshots, newExportFolder } from '../exports.ts'
 import {
   adopt,
@@ -75,7 +76,10 @@ export const IMAGE_STEPS: Steps = {
       await world.hill.start()
       await world.reunite()
       for (const host of world.hosts) await world.type('image prune --yes', host)
-      for (const host of world.hosts) await world.type(`image verify ${name}`, host)
+      for (const host of world.harbour) await world.type(`image verify ${name}`, host)
+      const found = await world.ask<LocationView[]>(guest.host, 'image.locations', { name })
+      if (found.filter(({ holds }) => holds === 'all').length !== world.hosts.length)
+        throw new Error(`a host lacks its copy of ${name}: ${JSON.stringify(found)}`)
       await world.type(`image unpin ${name}`)
       await checkImage(world, name)
     },
