@@ -1,12 +1,13 @@
 /** The record of an image that `image pin --copies` keeps on several hosts, in the mesh's state. */
-import { type ImageId, imageId, type PeerId, peerId, siteId } from '../../protocols/ids.ts'
-import { COPIES_MAX, IMAGE_BYTES_MAX, MESH_PINS_MAX } from '../../protocols/limits.ts'
+import { type ImageId, type PeerId, peerId, siteId } from '../../protocols/ids.ts'
+import { COPIES_MAX, MESH_PINS_MAX } from '../../protocols/limits.ts'
 import { dictionary, integer, list, type Of, record, text } from '../../protocols/shape.ts'
+import { imageVersion } from './site.ts'
 import { hasRole } from './site-rights.ts'
 
 export const pinnedFields = {
-  image: imageId,
-  bytes: integer(0, IMAGE_BYTES_MAX),
+  // The pin repeats the catalog's entry, so that the image can be used after the loss of its site.
+  ...imageVersion,
   /** The site whose catalog named the image when it was pinned, and the name there. */
   site: siteId,
   name: text(256),

@@ -99,6 +99,24 @@ test.serial('copies spread over sites, survive pruning, and follow the number un
   t.false(mesh.host('cc-1').manifests.has(mesh.image))
 })
 
+test.serial(
+  'a pinned image is used by its name after its only host is lost, and after its site is removed',
+  async (t) => {
+    const mesh = new Keepers(site('aa', 3), site('bb'), site('cc'), site('dd'))
+    mesh.ask('bb-1', 'image.import', { name: 'own', path: 'next.raw', format: 'raw' })
+    mesh.run(5_000)
+    t.regex(await mesh.type('image pin own --copies 2', 'bb-1'), /^0 /)
+    mesh.host('bb-1').cutPower()
+    mesh.run(90_000)
+    t.regex(await mesh.type('image pull bb/own --dry-run', 'cc-1'), /^0 /)
+    t.regex(await mesh.type('image pull bb/own', 'cc-1'), /^0 /)
+    t.regex(await mesh.type('image rename own other', 'cc-1'), /^0 /)
+    must(mesh.typed('aa-1', 'peer.remove', { name: 'bb-1', force: true }))
+    t.regex(await mesh.type('site remove bb --yes'), /^0 /)
+    t.regex(await mesh.type('image pull own', 'dd-1'), /^0 /)
+  },
+)
+
 longSerial('a silent keeper is replaced only once it is lost, and the surplus is released', async (t) => {
   const mesh = new Keepers(site('aa', 2), site('bb'))
   t.regex(await mesh.type('image pin base --copies 2'), /^0 .*keepers: +aa-1,bb-1\n/s)

@@ -12,7 +12,6 @@ import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { viewCopies } from '../images/copy-views.ts'
 import { chooseKeepers, keptPin, possibleKeepers, soundKeepers, whyUnable } from '../images/keepers.ts'
-import { findPin } from '../images/pin.ts'
 import { searchImage } from '../images/search.ts'
 import { isComplete } from './own-copies.ts'
 import { needsRepair, recentRefusals, subjectOfPin } from './repair.ts'
@@ -59,18 +58,21 @@ export const COPY_COMMANDS = {
   },
 } satisfies Handlers
 
-/** Finds the image to pin: an image that a catalog lists, or one that is pinned already. */
+/** Finds the image to pin, and returns what the pin records of it. */
 function* findPinned(
   context: Context,
   typed: string,
-): Routine<Pick<MeshPin, 'bytes' | 'image' | 'name' | 'site'>> {
+): Routine<Omit<MeshPin, 'atMs' | 'copies' | 'damaged' | 'keepers'>> {
   const { state } = context.agreement.mesh
-  const searched = yield* attempt(searchImage(context, typed))
-  const found = searched.ok ? searched.value : (findPin(context, typed) ?? refuse(searched.failure))
-  const { bytes, image, name } = found
+  const { bytes, cloud, container, dataBytes, image, name, project, ...found } = yield* searchImage(
+    context,
+    typed,
+  )
   // A pin keeps its site, because that site's trust decides which hosts may hold the image.
   const site = state.pins?.[image]?.site ?? siteNamed(state, found.site)?.id
-  return { bytes, image, name, site: site ?? refuse({ code: 'NOT_FOUND', what: 'image', name: typed }) }
+  if (site === undefined) refuse({ code: 'NOT_FOUND', what: 'image', name: typed })
+  const details = { ...(container && { container }), ...(cloud && { cloud }), ...(project && { project }) }
+  return { image, name, site, bytes, dataBytes, ...details }
 }
 
 function nameHere(context: Context, { id, name }: CopiesView): string {

@@ -4,18 +4,12 @@ import { must, ok, refuse } from '../../../protocols/outcome.ts'
 import { chunkCount } from '../../../storage/images/manifest.ts'
 import { attempt, waitFor } from '../../base/routine.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
-import { type MeshPin, pinsOf } from '../../state/mesh-pins.ts'
+import type { MeshPin } from '../../state/mesh-pins.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
-import {
-  findAwakePeer,
-  namingPeers,
-  PREFIX_MIN,
-  splitName,
-  theOne,
-  uniqueNameOf,
-} from '../../toolkit/lookup.ts'
+import { findAwakePeer, namingPeers, splitName, theOne, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { findImage } from './catalog.ts'
+import { pinsNamed } from './search.ts'
 import { countStoredChunks, readManifest } from './store/stored-chunks.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -66,16 +60,12 @@ export const IMAGE_PINS = {
  * Finds the pin with `--copies` of an image. A name that this site's catalog lacks is compared with the names under
  * which images were pinned, so that a pin can be ended from any site, and after `image rm`.
  */
-export function findPin(context: Context, typed: string): MeshPin | undefined {
+function findPin(context: Context, typed: string): MeshPin | undefined {
   const { state } = context.agreement.mesh
   const { name, site } = splitName(typed)
   const isOwn = site === undefined || site === context.config.identity.siteName
   const listed = findImage(context, name)
   if (isOwn && listed.ok) return state.pins?.[listed.value.image]
-  const pins = pinsOf(state).filter(
-    (pin) =>
-      (site === undefined || state.sites[pin.site]?.name === site) &&
-      (pin.name === name || (name.length >= PREFIX_MIN && pin.image.startsWith(name))),
-  )
+  const pins = pinsNamed(context, typed)
   return pins.length === 0 ? undefined : must(theOne('image', typed, [pins], ({ image }) => image))
 }

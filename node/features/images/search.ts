@@ -1,8 +1,8 @@
 /**
  * Finds an image by name or id in the catalogs of all sites. It searches this site's catalog first, then the local
- * copies of other sites' logs, and then asks peers of other sites. `site/name` searches only one site. A bare name
- * never matches an image of another site with limited rights, because the thief of a host there could offer an image
- * under a name that other sites expect.
+ * copies of other sites' logs, and then asks peers of other sites. An image that no catalog yields may still be pinned
+ * on several hosts. `site/name` searches only one site. A bare name never matches an image of another site with limited
+ * rights, because the thief of a host there could offer an image under a name that other sites expect.
  */
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -12,10 +12,11 @@ import type { Answer } from '../../rpc/operations.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
 import { foundImage } from '../../rpc/peer-questions.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
+import { type MeshPin, pinsOf } from '../../state/mesh-pins.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
-import { fullNameOf, splitName, theOne } from '../../toolkit/lookup.ts'
+import { fullNameOf, PREFIX_MIN, splitName, theOne } from '../../toolkit/lookup.ts'
 import { lacksRole, seesSite } from '../../toolkit/own-rights.ts'
 import { isLimited } from '../../state/site-rights.ts'
 import { imageOf, imagesNamed } from './catalog.ts'
@@ -24,7 +25,7 @@ import type { CloudImage } from '../../rpc/views.ts'
 
 export type FoundImage = {
   readonly image: ImageId
-  /** The image's name in the catalog of `site`. It is empty if no catalog lists the image. */
+  /** The image's name in the catalog of `site`, or in its pin. It is empty if no catalog lists the image. */
   readonly name: string
   readonly site: string
   /** The size of the image, or 0 if it is not known. */
@@ -77,6 +78,16 @@ export function* searchImage(context: Context, typed: string): Routine<FoundImag
   const found = asked.flatMap((site, at) => answers[at]?.map(foundAt(site.name)) ?? [])
   const silent = asked.filter((_, at) => answers[at] === undefined).map((site) => site.name)
   if (found.length > 0) return choose(typed, found)
+  const mayBeOf = (site: string): boolean =>
+    site === identity.site ||
+    !(site in agreement.mesh.state.sites) ||
+    otherSites.some(({ id }) => id === site)
+  const pinned = pinsNamed(context, typed).filter(({ site }) => mayBeOf(site))
+  if (pinned.length > 0)
+    return choose(
+      typed,
+      pinned.map((pin) => foundByPin(context, pin)),
+    )
   // A complete id needs no catalog: peers are asked for the image itself.
   if (IMAGE_ID.test(name)) return { image: name, name: '', site: '', bytes: 0, dataBytes: 0 }
   // An image that was named a moment ago may be missing in this peer's copy of the catalog.
@@ -85,6 +96,34 @@ export function* searchImage(context: Context, typed: string): Routine<FoundImag
   if (added.length > 0) return choose(typed, added)
   if (silent.length > 0) refuse({ code: 'PEER_UNREACHABLE', peer: silent.join(', '), afterMs: ANSWER_MS })
   refuse({ code: 'NOT_FOUND', what: 'image', name: typed })
+}
+
+/** Returns the pins with `--copies` that match a name, `site/name`, an id or the beginning of an id. */
+export function pinsNamed({ agreement: { mesh } }: Context, typed: string): MeshPin[] {
+  const { name, site } = splitName(typed)
+  return pinsOf(mesh.state).filter(
+    (pin) =>
+      (site === undefined || mesh.state.sites[pin.site]?.name === site) &&
+      (pin.name === name || (name.length >= PREFIX_MIN && pin.image.startsWith(name))),
+  )
+}
+
+/** Describes a pinned image as an image of a site that keeps a copy, because its own site may be lost. */
+function foundByPin({ agreement: { mesh }, observation }: Context, pin: MeshPin): FoundImage {
+  const { bytes, cloud, container, dataBytes, image, keepers, name, project } = pin
+  const present = keepers.filter((host) => host in mesh.state.peers)
+  const keeper = present.find((host) => observation.liveness.reaches(host)) ?? present[0] ?? ''
+  const site = mesh.state.sites[mesh.state.peers[keeper]?.site ?? pin.site]?.name ?? ''
+  return {
+    image,
+    name,
+    site,
+    bytes,
+    dataBytes,
+    project,
+    ...(container && { container }),
+    ...(cloud && { cloud }),
+  }
 }
 
 /**

@@ -41,8 +41,8 @@ export const SPARE_TOKENS = {
     yield* catchUp(context, 'mesh')
     const present = findPeer(context, name)
     const host: FoundHost = present.ok ? present.value : must(findHosts(context, name))[0]
-    checkReplaceable(context, host)
     refuseIf(whyNotEarly(context, early))
+    checkReplaceable(context, host)
     const { hasNoLog, labels, vms, volumes } = yield* findHeld(context, host)
     const fates = yield* parallel(vms, (vm) => findFate(context, host, vm))
     const isAlone = peersOfSite(context.agreement.mesh.state, host.siteId).every((id) => id === host.id)
