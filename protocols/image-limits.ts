@@ -67,6 +67,8 @@ export const COLLECT_SOON_MS = 600_000
 export const COLLECT_LIVE_MAX = 0.75
 /** The estimated size of compressed chunks, as a fraction of their content. File systems were measured at 0.36. */
 export const FRAME_SHARE = 0.5
+/** The assumed speed of a link between sites that was not measured: 20 Mbit/s. */
+export const WAN_BYTES_PER_S = 2_500_000
 /** The fraction of the disk that images must leave free for logs and journals. */
 export const DISK_RESERVE_SHARE = 0.02
 

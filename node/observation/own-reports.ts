@@ -286,7 +286,9 @@ function lastingFacts(this: Record<string, unknown>, key: string, value: unknown
   if (key === 'safeAt' || key === 'image') return value !== undefined
   if (key === 'incomplete' && value !== undefined) {
     const mark = value as IncompleteMark
-    return [Math.floor(percentComplete(mark) / PROGRESS_STEP_PERCENT), 'leftMs' in mark, 'stalled' in mark]
+    const step = Math.floor(percentComplete(mark) / PROGRESS_STEP_PERCENT)
+    // The first estimate of the time that is left is rough, so it counts whenever it has doubled or halved.
+    return [step, Math.round(Math.log2(mark.leftMs ?? 1)), 'stalled' in mark, mark.isFull]
   }
   if (key !== 'cause' && key !== 'why') return value
   const { cause, kind, since, state } = this

@@ -325,6 +325,7 @@ export const vmView = z.object({
       totalBytes: z.number(),
       leftMs: z.number().optional(),
       stalled: z.string().optional().describe('why nothing arrives'),
+      isFull: z.boolean().optional().describe('its host has no room for more'),
     })
     .optional()
     .describe('it has started early, and has no protection until all data of its disks has arrived'),

@@ -34,6 +34,8 @@ export type IncompleteMark = {
   readonly totalBytes: number
   readonly leftMs?: number | undefined
   readonly stalled?: string | undefined
+  /** Whether the download has stalled because the host's disk or its quota for images is full. */
+  readonly isFull?: boolean | undefined
 }
 
 export type VmMarks = {

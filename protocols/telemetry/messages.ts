@@ -286,6 +286,7 @@ const vmMarks = {
       totalBytes: counter,
       leftMs: optional(counter),
       stalled: optional(clipped(UNPROTECTED_WHY_MAX)),
+      isFull: optional(boolean),
     }),
   ),
   /** Set if the VM was recently taken over from a lost host. The times are in ISO 8601. */

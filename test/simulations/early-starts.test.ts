@@ -140,6 +140,23 @@ test.serial(
   },
 )
 
+test.serial('a full disk stalls the download, and status says where to make room', async (t) => {
+  const shops = new Early(t)
+  await shops.play(async () => {
+    await shops.createEarly()
+    const { chunks } = shops.cluster.host('shop-1')
+    chunks.full = true
+    await shops.until('the office knows', async () =>
+      /to come, but its host has no room for more[^]*godwit df --peer shop\/shop-1/.test(
+        await shops.type('status'),
+      ),
+    )
+    await shops.type('df --peer shop/shop-1')
+    chunks.full = false
+    await shops.type('wait shop/web --for complete --timeout 10m')
+  })
+})
+
 test.serial('the holder does not leave the mesh while a VM still fetches from it', async (t) => {
   const shops = new Early(t, 1, ['cove'])
   await shops.play(async () => {

@@ -1,7 +1,6 @@
 /** The flag `--early`, and the hint at it for a start that will wait for minutes. */
 import { span } from '../../../protocols/amounts.ts'
-import { FRAME_SHARE } from '../../../protocols/limits.ts'
-import { WAN_BYTES_PER_S } from '../../placement/sites/offers.ts'
+import { FRAME_SHARE, WAN_BYTES_PER_S } from '../../../protocols/limits.ts'
 import type { Session } from '../session.ts'
 
 export const EARLY = {

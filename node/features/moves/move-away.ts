@@ -3,10 +3,11 @@
  * offer of all sites, including its own site. Any other VM stays in its site. If that site has no host for the VM, the
  * refusal names a site that has one.
  */
+import { WAN_BYTES_PER_S } from '../../../protocols/limits.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, within } from '../../base/routine.ts'
-import { LAN_BYTES_PER_S, ranked, WAN_BYTES_PER_S } from '../../placement/sites/offers.ts'
+import { LAN_BYTES_PER_S, ranked } from '../../placement/sites/offers.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { demandOf } from '../../state/capacity.ts'
 import { siteNamed } from '../../state/mesh.ts'

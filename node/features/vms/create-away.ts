@@ -6,10 +6,10 @@
  * a second VM.
  */
 import type { Failure } from '../../../protocols/errors.ts'
-import { FRAME_SHARE } from '../../../protocols/limits.ts'
+import { FRAME_SHARE, WAN_BYTES_PER_S } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
-import { ranked, WAN_BYTES_PER_S } from '../../placement/sites/offers.ts'
+import { ranked } from '../../placement/sites/offers.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import { askHere } from '../../toolkit/ask.ts'

@@ -46,8 +46,6 @@ export type Scored = {
 const SITES_AT_ONCE = 4
 /** The planner prices bytes on a LAN. A slower link counts as the bytes that 1 Gbit/s carries in the same time. */
 export const LAN_BYTES_PER_S = 125e6
-/** The assumed speed of a link between sites that was not measured: 20 Mbit/s. */
-export const WAN_BYTES_PER_S = 2.5e6
 
 /**
  * Returns the sites to ask, in rounds. A round is asked only if the earlier rounds have brought no offer. Metered sites

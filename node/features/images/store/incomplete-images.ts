@@ -142,9 +142,7 @@ export class IncompleteImages implements Incomplete {
       doneBytes: totalBytes - missingBytes,
       totalBytes,
       ...(bytesPerMs > 0 && { leftMs: 1_000 * Math.ceil(missingBytes / bytesPerMs / 1_000) }),
-      ...(failure && {
-        stalled: failure.code === 'NO_SOURCE' ? 'no holder answers' : describeFailure(failure),
-      }),
+      ...(failure && stallOf(failure)),
     }
   }
 
@@ -221,6 +219,11 @@ export class IncompleteImages implements Incomplete {
     const chunks = yield* countMissingChunks(this.#ports, image)
     if (chunks > 0) refuse({ code: 'CHUNK_MISSING', image, chunks })
   }
+}
+
+function stallOf(failure: Failure): Pick<IncompleteMark, 'isFull' | 'stalled'> {
+  if (isFull(failure)) return { stalled: 'its host has no room for more', isFull: true }
+  return { stalled: failure.code === 'NO_SOURCE' ? 'no holder answers' : describeFailure(failure) }
 }
 
 /** Returns the bytes that have arrived in a millisecond of the last minute, or 0 if the download has stalled. */

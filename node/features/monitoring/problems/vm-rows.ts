@@ -138,8 +138,12 @@ export const VM_ROWS = {
     title: vmsThat('is waiting for data', 'are waiting for data'),
     text: ([vm]) =>
       `${completenessOf(vm)} The guest is paused whenever it reads what is missing, and goes on by itself. Its writes exist only on ${vm.host}.`,
-    next: () => ['godwit', 'peer', 'list'],
-    does: () => 'see which peer with its data does not answer',
+    next: ([vm]) =>
+      vm.incomplete?.isFull
+        ? ['godwit', 'df', '--peer', `${vm.site}/${vm.host}`]
+        : ['godwit', 'peer', 'list'],
+    does: ([vm]) =>
+      vm.incomplete?.isFull ? 'see what takes the room' : 'see which peer with its data does not answer',
   }),
   'running-twins': row<readonly [VmView, VmView]>({
     level: 'act',
