@@ -133,6 +133,7 @@ const OPEN = {
   'it tells whether something could be done': 'image.vouch failover.check',
   'the answer has only what concerns the asker': 'point.page job.show events events.news image.find',
   'only a spare of the site that owns a secret can open the answer': 'secrets.hand-over',
+  'it tells whether a host still waits for an image whose id the asker knows': 'early.awaited',
   'it checks a signature': 'signature.present',
   'it tells what a host can run': 'host.abilities',
 }

@@ -111,6 +111,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'policy.test': { policy: POLICY },
   'sleep.means': { card: { macs: [CARD.mac], address: '192.0.2.1' } },
   'sleep.inherit': { what: { point: POINT, role: 'replica', keepMs: 1 } },
+  'early.hold': { host: `12D3KooW${'1'.repeat(44)}` },
   'fleet.upload': { part: 'AAAA' },
   'pair.renew': { epoch: EPOCH },
   'pair.waive': { epoch: EPOCH, holds: EPOCH },
