@@ -38,8 +38,9 @@ longSerial('early starts and copies of images need all peers upgraded', async (t
   t.regex(must(await type('site recover hill --to harbour --drill --yes')).out, /web +ok/)
 
   await mesh.upgrade(old)
-  await until('the level to rise', async () => (await type(`${pin} --dry-run`)).code === 0, 120_000)
-  t.regex(must(await type(pin)).out, /has 2 of 2 copies, on crane and old/)
+  // The level has to rise, and the restarted leader has to get the report of the other site.
+  await until('both copies', async () => (await type(pin)).code === 0, 120_000)
+  t.regex(must(await type(pin)).out, /keepers: +crane,old/)
   await until('the early start', async () => (await type(create)).code === 0, 120_000)
   must(await type('wait files --for complete'))
   must(await type('vm snapshot create files first'))
