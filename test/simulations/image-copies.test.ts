@@ -114,6 +114,11 @@ test.serial(
     must(mesh.typed('aa-1', 'peer.remove', { name: 'bb-1', force: true }))
     t.regex(await mesh.type('site remove bb --yes'), /^0 /)
     t.regex(await mesh.type('image pull own', 'dd-1'), /^0 /)
+
+    t.regex(await mesh.type('image pin own --copies 5'), /^0 /)
+    mesh.remove('aa-3')
+    mesh.run(30_000)
+    t.regex(mesh.problem(), /^Image own has too few copies.*4 of 5; only 4 hosts may hold it/)
   },
 )
 

@@ -1,8 +1,9 @@
 /** Shows the images that are pinned on several hosts, as far as the mesh's log and this peer's observations tell. */
+import { many } from '../../../protocols/plural.ts'
 import type { CopiesView } from '../../rpc/views.ts'
 import { type MeshPin, pinsOf } from '../../state/mesh-pins.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { keptPin, soundKeepers, whyUnsound } from './keepers.ts'
+import { keptPin, possibleKeepers, soundKeepers, whyUnsound } from './keepers.ts'
 import { allVersions } from './store/versions.ts'
 import type { Context } from './context.ts'
 
@@ -12,18 +13,21 @@ export function viewCopies(context: Context, pin: MeshPin): CopiesView {
   // The site's catalog has the current name of an image that was renamed or replaced after it was pinned.
   const listed = pin.site === config.identity.site ? allVersions(agreement.site.state.images) : []
   const names = listed.filter(({ image }) => image === pin.image).map(({ name }) => name)
+  const sound = soundKeepers(context, kept)
+  const reasons = pin.keepers.flatMap((host) => {
+    const why = whyUnsound(context, kept, host)
+    return why === undefined ? [] : `${uniqueNameOf(context, host)} ${why}`
+  })
+  const hosts = sound.length < pin.copies ? possibleKeepers(context, kept).length : Infinity
+  if (hosts < pin.copies)
+    reasons.push(`only ${many(hosts, 'host')} may hold it, so add a host or pin fewer copies`)
   return {
     id: pin.image,
     name: names.includes(pin.name) ? pin.name : (names[0] ?? pin.name),
     site: agreement.mesh.state.sites[pin.site]?.name ?? '',
     copies: pin.copies,
-    keepers: soundKeepers(context, kept)
-      .map((host) => uniqueNameOf(context, host))
-      .toSorted(),
-    reasons: pin.keepers.flatMap((host) => {
-      const why = whyUnsound(context, kept, host)
-      return why === undefined ? [] : `${uniqueNameOf(context, host)} ${why}`
-    }),
+    keepers: sound.map((host) => uniqueNameOf(context, host)).toSorted(),
+    reasons,
   }
 }
 

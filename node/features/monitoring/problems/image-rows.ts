@@ -1,6 +1,10 @@
 /** Defines the problem of a pinned image that has fewer copies than `image pin --copies` has asked for. */
+import { listed } from '../../../base/text.ts'
 import type { CopiesView } from '../../../rpc/views.ts'
-import { placeOf, placesOf, row } from './row.ts'
+import { placeOf, row } from './row.ts'
+
+/** An image keeps its pin after its site was removed, and then has only its name. */
+const nameOf = (image: CopiesView): string => (image.site === '' ? image.name : placeOf(image))
 
 export const IMAGE_ROWS = {
   'few-image-copies': row<CopiesView>({
@@ -8,8 +12,8 @@ export const IMAGE_ROWS = {
     of: ({ imageCopies = [] }) => imageCopies.filter(({ copies, keepers }) => keepers.length < copies),
     title: (images) =>
       images.length === 1
-        ? `Image ${placeOf(images[0])} has too few copies`
-        : `${images.length} images have too few copies: ${placesOf(images)}`,
+        ? `Image ${nameOf(images[0])} has too few copies`
+        : `${images.length} images have too few copies: ${listed(images.map(nameOf))}`,
     text: ([{ copies, keepers, name, reasons }]) =>
       `Image ${name} has ${[`${keepers.length} of ${copies}`, ...reasons].join('; ')}. ` +
       'A missing copy is made as soon as a host can take it, and another host can supply the data.',
