@@ -4,7 +4,7 @@ import test from 'ava'
 import { runBatch, runHere } from '../../simulator/batch.ts'
 import type { Finding } from '../../simulator/chain/chain.ts'
 import { checkAdvice } from '../../simulator/chain/checkers/advice.ts'
-import { EXCEPTIONS, leftOut, subjects } from '../../simulator/chain/coverage.ts'
+import { EXCEPTIONS, leftOut, STARVED, subjects } from '../../simulator/chain/coverage.ts'
 import { savedScript, variantCount, variantOf } from '../../simulator/chain/added-faults.ts'
 import { CHAIN, printFinding } from '../../simulator/chain/kind.ts'
 import { printStep, readScript, type Step } from '../../simulator/chain/script.ts'
@@ -33,6 +33,27 @@ const EVACUATION = readScript(`
 70 office-1$ godwit site return office
 `)
 
+/**
+ * Returns a script in which a shop's line goes down while a guest that has started early boots. The images are so small
+ * that this moment lasts for one round trip, so a run without the fault finds it first.
+ */
+async function starvation(): Promise<Step[]> {
+  const start = `
+20 office-1$ godwit image import rare /rare
+25 office-1$ godwit vm create db --site cove --image rare --early --yes
+`
+  const { trace } = await runHere(CHAIN, { ...JOB, script: readScript(start), isTraced: true }, 1)
+  const boots = trace.filter((line) => /cove-1: \S+ runs under/.test(line)).map((line) => parseFloat(line))
+  const bootMs = boots.find((atMs) => atMs > 25_000) ?? NaN
+  return readScript(`${start}${(Math.ceil(bootMs) / 1_000).toFixed(3)} cove-1! line-down 20s`)
+}
+
+longSerial('a guest that has started early waits for data through a cut, and goes on', async (t) => {
+  const { findings, reached } = await runHere(CHAIN, { ...JOB, script: await starvation() }, 1)
+  t.deepEqual(findings.map(printFinding), [])
+  t.true(reached.includes(STARVED))
+})
+
 longSerial(
   'the seeds of CI hold; in them every operation succeeds, and every key of a spec is used',
   async (t) => {
@@ -41,7 +62,7 @@ longSerial(
       t.true(counts.commands >= 100)
     })
     const reached: string[] = []
-    for (const script of [LOST_SITE, KEPT_COPY, EVACUATION]) {
+    for (const script of [LOST_SITE, KEPT_COPY, EVACUATION, await starvation()]) {
       const report = await runHere(CHAIN, { ...JOB, script }, 1)
       t.deepEqual(report.findings.map(printFinding), [])
       reached.push(...report.reached)
