@@ -42,7 +42,7 @@ export type Job = {
  */
 type JobDescription = { readonly kind: JobKind; readonly subject: string; readonly order?: unknown }
 type Work = (job: Job) => Routine<JobResult> | JobResult
-type Peer = Pick<Context, 'bugs' | 'jobs' | 'ports'>
+type Peer = Pick<Context, 'agreement' | 'bugs' | 'jobs' | 'ports'>
 
 /**
  * Starts a job, and returns its id once its record is on disk. The work begins then, and runs independently of the
@@ -72,7 +72,7 @@ export function endInterrupted({ jobs }: Peer, { view: { id, kind, peer, subject
 }
 
 function begin(
-  { bugs, jobs, ports }: Peer,
+  { agreement, bugs, jobs, ports }: Peer,
   id: string,
   { kind, subject }: JobDescription,
 ): (work: Work) => void {
@@ -99,6 +99,8 @@ function begin(
     runner.run(routineOf(work, job), (outcome) => {
       if (outcome.ok) jobs.end(id, undefined, { result: outcome.value })
       else if (hasReportedBug) jobs.endAs(id, endOf(outcome.failure))
+      // A request that has timed out knows only the id of its peer, but the operator needs the name.
+      else if (outcome.failure.code === 'PEER_UNREACHABLE') jobs.end(id, agreement.explained(outcome.failure))
       else jobs.end(id, outcome.failure)
       // Each cleanup function of the job runs as its own routine, so that a bug in one function neither ends the peer
       // nor skips the rest.
