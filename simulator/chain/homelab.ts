@@ -81,7 +81,15 @@ export async function loseHomelab(chain: Chain): Promise<void> {
         `${site}/${VM}`,
         `runs on ${guests.map(({ host }) => host.terms.name).join() || 'no host'}`,
       )
-    const kinds = (await kindsAt(site)).filter((kind) => !before.includes(kind))
+    let problems = await chain.problemsAt(hostAt(site))
+    // A VM without autostart rightly stays off after a blackout, so the operator starts it as status advises.
+    const off = problems.find(({ kind, text }) => kind === 'stopped-vm' && text.endsWith('autostart is off.'))
+    if (off !== undefined && !before.includes(off.kind)) {
+      await type(site, off.next.slice(1).join(' '))
+      await terminals.sleep(SETTLE_MS)
+      problems = await chain.problemsAt(hostAt(site))
+    }
+    const kinds = problems.map(({ kind }) => kind).filter((kind) => !before.includes(kind))
     if (kinds.length > 0) flag('no way out', site, `status still reports ${kinds.join(', ')}`)
   }
 }
