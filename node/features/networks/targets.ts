@@ -4,6 +4,8 @@ import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
 import { find } from '../../toolkit/lookup.ts'
+import type { Card } from './routing/cards.ts'
+import { underFormerNames } from './routing/names.ts'
 import type { Context } from './context.ts'
 
 /** The time to wait for gossip about the NIC of a VM that was just created at another site. */
@@ -32,13 +34,17 @@ export function findTarget(
   const cards = routing.cardsOf(network.id)
   const name = withoutDomain(typed)
   if (cards.some(({ services }) => services.includes(name))) return ok({ name })
-  const found = find(
-    `VM or service of network ${network.name}`,
-    name,
-    cards.map((card) => ({ ...card, id: card.vm })),
-    site,
-  )
-  return !found.ok && found.failure.code === 'NOT_FOUND'
-    ? failed({ ...found.failure, check: `godwit network show ${network.name}` })
-    : found
+  const findAmong = (some: readonly Card[]) =>
+    find(
+      `VM or service of network ${network.name}`,
+      name,
+      some.map((card) => ({ ...card, id: card.vm })),
+      site,
+    )
+  const found = findAmong(cards)
+  if (found.ok || found.failure.code !== 'NOT_FOUND') return found
+  // Guests still resolve the name that a recovered VM had at its lost site, so the operator may type that name too.
+  const former = findAmong(underFormerNames(cards))
+  const present = former.ok ? cards.find(({ vm }) => vm === former.value.vm) : undefined
+  return present ? ok(present) : failed({ ...found.failure, check: `godwit network show ${network.name}` })
 }

@@ -10,11 +10,19 @@ import { gatewayOf } from '../../../../protocols/networks.ts'
 import { entriesOf, laptopsOf } from '../../../state/network-entries.ts'
 import type { MeshNetwork } from '../../../state/networks.ts'
 
+/** The name that a VM had at a site that it has left by a recovery or an evacuation. `site` is the site's name. */
+export type FormerName = { readonly name: string; readonly site: string }
+
 /**
  * A NIC's claim to an address, with the host that announces it. `site` is the site's name. `isLost` is set if the host
  * has not answered for LOST_MS.
  */
-export type Card = Claim & { readonly host: PeerId; readonly site: string; readonly isLost?: boolean }
+export type Card = Claim & {
+  readonly host: PeerId
+  readonly site: string
+  readonly isLost?: boolean
+  readonly formerNames?: readonly FormerName[]
+}
 
 /** The hosts that do not answer. */
 export type Silence = ReadonlyMap<PeerId, 'unreachable' | 'lost'>
@@ -32,9 +40,12 @@ export type Known = {
 export function knownOf(
   network: MeshNetwork,
   pages: readonly Pick<Page, 'claims' | 'host' | 'site'>[],
+  formerNamesOf: (claim: Claim) => FormerName[] = () => [],
 ): Known {
   const claims = pages.flatMap(({ claims, host, site }) =>
-    claims.filter((claim) => claim.network === network.id).map((claim) => ({ ...claim, host, site })),
+    claims
+      .filter((claim) => claim.network === network.id)
+      .map((claim) => ({ ...claim, host, site, formerNames: formerNamesOf(claim) })),
   )
   const winners = winnersOf(network, claims)
   const destinations = winners

@@ -29,6 +29,7 @@ import { type MeshNetwork, networksOf } from '../../../state/networks.ts'
 import { type Card, type Known, knownOf, presentCards, type Silence } from './cards.ts'
 import { Directory } from './directory.ts'
 import { HandOver, type MoveTunnels } from './hand-over.ts'
+import { formerNamesOf } from './names.ts'
 import { claimsOf, leftBehind } from './own-claims.ts'
 import { planOf } from './plans.ts'
 import { hasLimitedSites, isOnNetwork } from '../../../state/site-rights.ts'
@@ -229,8 +230,9 @@ export class Routing {
     const counted = [...pages.values()].filter(
       ({ host }) => host === this.#identity.peer || !this.#deps.removal.isOut(),
     )
+    const formerNames = (claim: Claim) => formerNamesOf(this.#deps.agreement.mesh.state, claim)
     const all = this.#networks().map(
-      (network) => [network.id, knownOf(network, this.#ofMembers(network, counted))] as const,
+      (network) => [network.id, knownOf(network, this.#ofMembers(network, counted), formerNames)] as const,
     )
     this.#cache = { stamp, byId: new Map(all) }
     return this.#cache.byId

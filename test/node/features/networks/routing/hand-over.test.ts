@@ -135,5 +135,5 @@ long('a VM of a lost site has its address at the site that recovers it, also aft
   mesh.host('bb-1').start()
   mesh.run(30_000)
   mesh.carriesFor(db, 1)
-  t.deepEqual([mesh.answers('aa-1', 'db.cc'), mesh.answers('aa-1', 'db.bb')], [[db.address], undefined])
+  t.deepEqual([mesh.answers('aa-1', 'db.cc'), mesh.answers('aa-1', 'db.bb')], [[db.address], [db.address]])
 })
