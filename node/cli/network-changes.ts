@@ -10,6 +10,49 @@ export async function changeNetwork(session: Session, method: Method, params: ob
   return reportChange(session, (await session.print('network-change', method, all)) as NetworkChange)
 }
 
+/**
+ * Sends a change of a published port for each `--host`, prints one result, and returns the exit status. Each host gets
+ * a request of its own, because each site decides about its own hosts, and may ask for its own signature.
+ */
+export async function changeAtHosts(
+  session: Session,
+  method: 'network.publish' | 'network.unpublish',
+  params: object,
+): Promise<number> {
+  const [first, ...others] = new Set(session.list('host'))
+  if (others.length === 0) return changeNetwork(session, method, { ...params, host: first })
+  const send = (host: string | undefined, dryRun: boolean) =>
+    session.ask(method, { name: session.word('network'), ...params, host, dryRun })
+  const dryRun = session.has('dryRun')
+  // The later hosts are tried first in a dry run, so that a port in use or a mistyped name changes nothing.
+  if (!dryRun) for (const host of others) await send(host, true)
+  const answered = await send(first, dryRun)
+  let change = answered.value
+  for (const host of others)
+    try {
+      change = joinChanges(change, (await send(host, dryRun)).value)
+    } catch (error) {
+      if (!dryRun) session.warn([`this part of the change is recorded: ${change.change}`])
+      throw error
+    }
+  await session.show('network-change', { ...answered, value: change })
+  return reportChange(session, change)
+}
+
+/** Joins the results of two changes. A host that has applied the later change has applied the earlier change too. */
+function joinChanges(earlier: NetworkChange, later: NetworkChange): NetworkChange {
+  const asked = new Set([...later.applied, ...later.unreachable, ...later.failed.map(({ host }) => host)])
+  const notAskedAgain = (host: string): boolean => !asked.has(host)
+  return {
+    network: later.network,
+    change: `${earlier.change}; ${later.change}`,
+    applied: [...earlier.applied.filter(notAskedAgain), ...later.applied].sort(),
+    unreachable: [...earlier.unreachable.filter(notAskedAgain), ...later.unreachable].sort(),
+    failed: [...earlier.failed.filter(({ host }) => notAskedAgain(host)), ...later.failed],
+    notes: [...new Set([...earlier.notes, ...later.notes])],
+  }
+}
+
 export function reportChange(session: Session, { failed, notes, unreachable }: NetworkChange): number {
   for (const note of notes) session.note(note)
   session.noteDryRun()

@@ -4,7 +4,7 @@ import type { Drop } from '../../rpc/operations/network-access.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
-import { changeNetwork, portOf, splitProtocol, targetOf } from '../network-changes.ts'
+import { changeAtHosts, changeNetwork, portOf, splitProtocol, targetOf } from '../network-changes.ts'
 import type { Session } from '../session.ts'
 import { NETWORK } from './network.ts'
 
@@ -70,44 +70,42 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
     name: 'network publish',
     summary: 'Open a port of a host that leads to a VM or a service, wherever it runs',
     about:
-      'New connections to a service are spread over its healthy VMs. For the rules, clients have the tag `lan`.',
+      'New connections to a service are spread over its healthy VMs. For the rules, clients have the tag `lan`. With several entry hosts, all of them forward the port at all times.',
     arguments: [
       NETWORK,
       { name: 'target', summary: 'a VM or a service, with :PORT or :PORT/udp', complete: 'vm' },
     ],
-    options: [{ flags: '--port <port>', summary: "of the host; default: the target's" }, HOST, DRY_RUN],
+    options: [
+      { flags: '--port <port>', summary: "of the host; default: the target's" },
+      { ...HOST, repeat: true },
+      DRY_RUN,
+    ],
     examples: [
       ['network publish shop web:80 --port 8080', 'at port 8080 of this host'],
       ['network publish shop dns:53/udp --host mast', 'at another host'],
+      ['network publish shop web:443 --host quay --host mast', 'at two hosts, so that one may fail'],
     ],
     timeout: '2m',
     run(session) {
       const { port: targetPort, protocol, target } = targetOf(session.word('target'))
       if (targetPort === undefined) usage(`${target} has no port`, `write it as ${target}:80`)
       const port = portOf(session.text('port') ?? `${targetPort}`)
-      return changeNetwork(session, 'network.publish', {
-        target,
-        targetPort,
-        protocol,
-        port,
-        host: session.text('host'),
-      })
+      return changeAtHosts(session, 'network.publish', { target, targetPort, protocol, port })
     },
   },
   {
     name: 'network unpublish',
     summary: 'Close a published port',
     arguments: [NETWORK, { name: 'port', summary: 'of the host: PORT or PORT/udp' }],
-    options: [{ ...HOST, summary: 'if several hosts publish that port' }, DRY_RUN],
-    examples: [['network unpublish shop 8080', 'at the host that has it']],
+    options: [{ ...HOST, summary: 'if several hosts publish that port', repeat: true }, DRY_RUN],
+    examples: [
+      ['network unpublish shop 8080', 'at the host that has it'],
+      ['network unpublish shop 443 --host quay --host mast', 'at both of its entry hosts'],
+    ],
     timeout: '2m',
     run(session) {
       const [port, protocol = 'tcp'] = splitProtocol(session.word('port'))
-      return changeNetwork(session, 'network.unpublish', {
-        port: portOf(port),
-        protocol,
-        host: session.text('host'),
-      })
+      return changeAtHosts(session, 'network.unpublish', { port: portOf(port), protocol })
     },
   },
   {

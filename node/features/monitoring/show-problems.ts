@@ -5,6 +5,7 @@
 import { FLEETS } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Breach } from '../../placement/breaches.ts'
+import { networksOf } from '../../state/networks.ts'
 import { unconfirmedHosts } from '../failover/lost-site/mesh-log.ts'
 import { recoveredVms } from '../failover/lost-site/recovered.ts'
 import { leftByRemovals } from '../failover/lost-site/removed-hosts.ts'
@@ -17,6 +18,7 @@ import { refreshVms } from '../vms/all-vms.ts'
 import { showVms } from '../vms/list.ts'
 import { findLostVolumes } from '../volumes/views.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
+import { findSharedPorts } from './problems/ingress-rows.ts'
 import { type Known, problemsOf } from './problems/problems.ts'
 import { survivalOf } from './problems/survival.ts'
 import { trustLines } from './problems/trust.ts'
@@ -44,7 +46,9 @@ export const STATUS = {
 function* collectFacts(context: Context): Routine<Known> {
   yield* refreshVms(context)
   const breaches = yield* findBreaches(context)
-  return yield* addRemedyFacts(context, knownTo(context, showStatus(context), breaches))
+  const known = knownTo(context, showStatus(context), breaches)
+  const sharedPorts = findSharedPorts(networksOf(context.agreement.mesh.state), known.peers)
+  return yield* addRemedyFacts(context, { ...known, sharedPorts })
 }
 
 const knownTo = (context: Context, status: Known['status'], breaches: readonly Breach[]): Known => ({

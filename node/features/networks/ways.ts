@@ -4,6 +4,7 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { gatewayOf, type IssuedAddress, NETWORK_MTU } from '../../../protocols/networks.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
+import { listed } from '../../base/text.ts'
 import { verdict } from '../../drivers/network/verdict.ts'
 import type { NetworkChange } from '../../rpc/operations/network-access.ts'
 import type { Closing, Opening } from '../../state/mesh-commands/network-access.ts'
@@ -166,7 +167,7 @@ function hostWith(
   if (hosts.length > 1)
     refuse({
       code: 'USAGE',
-      why: `${hosts.length} hosts have that way in: name one with --host`,
+      why: `${listed(hosts.map((host) => uniqueNameOf(context, host)).sort())} have that way in: choose with --host`,
       next: check,
     })
   return hosts[0] ?? refuse({ code: 'NOT_FOUND', what, name, check })

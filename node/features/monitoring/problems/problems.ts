@@ -15,6 +15,7 @@ import { DAMAGE_ROWS } from './damage-rows.ts'
 import { FLEET_ROWS } from './fleet-rows.ts'
 import { HOST_ROWS } from './host-rows.ts'
 import { IMAGE_ROWS } from './image-rows.ts'
+import { INGRESS_ROWS } from './ingress-rows.ts'
 import { PEER_ROWS } from './peer-rows.ts'
 import { PLACEMENT_ROWS } from './placement-rows.ts'
 import { PROTECTION_ROWS } from './protection-rows.ts'
@@ -37,6 +38,7 @@ const rows = {
   ...VM_ROWS,
   ...LOST_DATA,
   ...PROTECTION_ROWS,
+  ...INGRESS_ROWS,
   ...IMAGE_ROWS,
   ...FLEET_ROWS,
   ...BUDGET_ROWS,

@@ -80,6 +80,7 @@ export type Known = {
   /** The placement rules that VMs of this site break. */
   readonly breaches?: readonly Breach[]
   readonly imageCopies?: readonly CopiesView[]
+  readonly sharedPorts?: readonly SharedPort[]
   readonly lostVolumes?: readonly Lost[]
   /**
    * The faults and notices from the balancer at this site's leader. `recommended` has the steps that the leader of each
@@ -107,6 +108,13 @@ export type Detail = {
   readonly move?: Pick<JobView, 'phase' | 'toPeer' | 'toSite'>
   /** For a failed VM, the reason why placement excludes each host of its site. */
   readonly verdicts?: readonly Pick<HostVerdict, 'cause' | 'isPresent' | 'refusal'>[]
+}
+/** A port that several entry hosts publish for the same target. `port` includes the protocol, as in `443/tcp`. */
+export type SharedPort = {
+  readonly network: string
+  readonly port: string
+  readonly answering: readonly PeerName[]
+  readonly silent: readonly (PeerName & Pick<PeerView, 'outOfSightSince'>)[]
 }
 export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: PeerName }
 export type Recommended = Recommendation & { readonly name: string }

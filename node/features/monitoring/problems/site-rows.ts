@@ -117,7 +117,7 @@ export const SITE_ROWS = {
  * Returns whether this site is cut off from all other sites. It needs at least two other sites, because with only one,
  * either site may be the one that is cut off.
  */
-const isAlone = (known: Known): boolean =>
+export const isAlone = (known: Known): boolean =>
   othersOf(known).length > 1 && othersOf(known).every(isOut) && updateOf(known, othersOf(known)) === undefined
 
 /**

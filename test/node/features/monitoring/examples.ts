@@ -2,6 +2,7 @@
 import { SILENT_PHASE } from '../../../../storage/backup/backups.ts'
 import type { PeerView, VmView } from '../../../../node/rpc/views.ts'
 import type { Known } from '../../../../node/features/monitoring/problems/problems.ts'
+import type { SharedPort } from '../../../../node/features/monitoring/problems/row.ts'
 import { groupView, jobView } from '../../cli/support.ts'
 import type { FleetSiteView, FleetStatus } from '../../../../node/rpc/operations/rollouts.ts'
 import { madeMesh, type Trouble } from '../../endpoints/status/made-mesh.ts'
@@ -56,6 +57,11 @@ function fleet(change: Partial<FleetStatus>, ofSite: Partial<FleetSiteView> = {}
     { fleets: [{ ...head, ...counts, state: 'rolling', sites: [{ ...site, ...ofSite }], ...change }] },
   )
 }
+
+const heron = { site: 'head-office', name: 'heron', ...silent }
+const quay = { site: 'arlon', name: 'quay', ...silent }
+const sharedPort = (answering: SharedPort['answering'], out: SharedPort['silent']): Known =>
+  known({}, { sharedPorts: [{ network: 'shop', port: '443/tcp', answering, silent: out }] })
 
 function lostDisk(): Known {
   const base = known()
@@ -279,6 +285,8 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   ),
   'unarmed-vm': copy('in-sync', 'its site has no witness'),
   'lagging-copy': copy('catching-up', 'its copy is catching up'),
+  'lost-ingress': sharedPort([], [heron, quay]),
+  'lost-entry-host': sharedPort([quay], [heron]),
   'few-image-copies': known(
     {},
     {

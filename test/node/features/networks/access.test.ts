@@ -4,11 +4,13 @@ import test, { type ExecutionContext } from 'ava'
 import { diagnose, type Findings } from '../../../../node/features/networks/diagnosis.ts'
 import { whyStaysAwake, whyWanted } from '../../../../node/features/placement/site-needs.ts'
 import type { NetworkChange, NetworkDetail } from '../../../../node/rpc/operations/network-access.ts'
+import type { ProblemView } from '../../../../node/rpc/views.ts'
 import { networkNamed } from '../../../../node/state/networks.ts'
-import { failed, ok } from '../../../../protocols/outcome.ts'
+import { failed, must, ok } from '../../../../protocols/outcome.ts'
 import { simulated } from '../../../pairs/simulated.ts'
 import type { Stage } from '../../../pairs/stage.ts'
 import { Mesh } from '../../mesh.ts'
+import { RoutedMesh } from './routing/support.ts'
 
 /** Types a line at a host without VMs, and checks its exit status and what it prints. */
 const typist =
@@ -112,6 +114,84 @@ test('ports, routes, laptops, rules and checks, from the command line', (t) =>
     t.deepEqual([entries, freeHere], [[], before.freeHere])
     await type('events --limit 500', 0, /network shop was changed: remove the key of anna/)
   }))
+
+test('a port is published at several entry hosts with one command, and closed at some or all', (t) =>
+  simulated(async (stage) => {
+    const type = typist(t, stage)
+    const hosts = async (): Promise<string[]> =>
+      (JSON.parse(await type('network show shop --json')) as { item: NetworkDetail }).item.ports
+        .map(({ host }) => host)
+        .sort()
+    for (const vm of ['web --nic shop', 'plain --forward 2222:22 --host harbour-1'])
+      await type(`vm create ${vm} --image guest --memory 64MiB`, 0, /^/, 'harbour-1')
+    const both = '--host hill-1 --host harbour-1'
+    await type(`network publish shop web:80 ${both} --dry-run`, 0, /hill-1:80.*harbour-1:80/)
+    await type(`network publish shop web:2222 ${both}`, 4, /2222\/tcp of harbour-1 is in use/)
+    await type('network publish shop web:80 --host hill-1 --host nobody', 8)
+    t.deepEqual(await hosts(), [])
+
+    t.like(JSON.parse(await type(`network publish shop web:80 ${both} --host hill-1 --json`)), {
+      item: { change: 'publish web:80 at hill-1:80/tcp; publish web:80 at harbour-1:80/tcp', failed: [] },
+    })
+    t.deepEqual(await hosts(), ['harbour-1', 'hill-1'])
+    await type('network unpublish shop 80', 2, /harbour-1 and hill-1 have that way in/)
+    await type('network unpublish shop 80 --host hill-1')
+    await type(`network unpublish shop 80 ${both}`, 8)
+    t.deepEqual(await hosts(), ['harbour-1'])
+    // The two names pass the dry runs, and turn out to be one host only when the second change is refused.
+    await type(
+      'network publish shop web:80 --host hill-1 --host hill/hill-1',
+      4,
+      /recorded: publish web:80 at hill-1/,
+    )
+    await type(`network unpublish shop 80 ${both}`, 0, /applied by: .*harbour-1.*hill-1/)
+    t.deepEqual(await hosts(), [])
+  }))
+
+test('`status` names the entry host that still works, until the lost one is removed', (t) => {
+  const mesh = new RoutedMesh([1, 1, 1, 1, 1])
+  mesh.add('aa-1', 'web')
+  const publish = (port: number, host: string): unknown =>
+    must(
+      mesh.typed('aa-1', 'network.publish', {
+        name: 'shop',
+        target: 'web',
+        targetPort: 80,
+        protocol: 'tcp',
+        port,
+        host,
+      }),
+    )
+  const problems = (): ProblemView[] =>
+    must(mesh.typed<ProblemView[]>('aa-1', 'problems', {})).filter(({ kind }) =>
+      /ingress|entry-host/.test(kind),
+    )
+  publish(80, 'bb-1')
+  publish(80, 'cc-1')
+  publish(81, 'bb-1')
+  t.deepEqual(problems(), [])
+  mesh.host('bb-1').cutPower()
+  mesh.run(40_000)
+  t.like(problems(), [
+    {
+      level: 'watch',
+      title: 'An entry host does not answer for port 80/tcp of network shop',
+      text: 'Clients can still use port 80/tcp of network shop at cc/cc-1. Connections to bb/bb-1 may fail.',
+    },
+  ])
+  mesh.host('cc-1').cutPower()
+  mesh.run(40_000)
+  t.deepEqual(
+    problems().map(({ kind, level }) => [kind, level]),
+    [['lost-ingress', 'act']],
+  )
+  mesh.host('cc-1').start()
+  mesh.run(40_000)
+  must(mesh.typed('aa-1', 'peer.remove', { name: 'bb-1', force: true }))
+  mesh.run(5_000)
+  t.deepEqual(problems(), [])
+  t.like(mesh.plan('cc-1')?.entry?.ports, [{ port: 80 }])
+})
 
 test('an entry host stays awake, is named while it is down, and loses its ways with its removal', (t) => {
   const mesh = new Mesh([

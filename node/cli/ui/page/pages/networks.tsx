@@ -147,7 +147,7 @@ const Rules = ({ default: otherwise, name: network, rules }: Network) => (
   </Card>
 )
 
-const Ports = ({ name: network, ports }: Network) => (
+const Ports = ({ entries, name: network, ports }: Network) => (
   <Card
     title="Published ports"
     aside={
@@ -165,7 +165,13 @@ const Ports = ({ name: network, ports }: Network) => (
       keyOf={({ host, port }) => `${host}:${port}`}
       empty="No port of a host leads into this network."
       columns={[
-        { title: 'Entry', cell: ({ host, port }) => `${host}:${port}` },
+        {
+          title: 'Entry',
+          cell: ({ host, port }) =>
+            entries.some((each) => each.host === host && !each.reachable)
+              ? `${host}:${port} (unreachable)`
+              : `${host}:${port}`,
+        },
         { title: 'Leads to', cell: ({ target, targetPort }) => `${target}:${targetPort}` },
         {
           title: 'Actions',
