@@ -157,6 +157,14 @@ export class Host {
     this.#linesRead += lines.length
     return lines.filter((line) => /"level":"(error|fatal)"|\ba bug\b|INTERNAL/.test(line))
   }
+
+  /** Returns how the peer has ended and the end of its log, or nothing while it runs. CI keeps no other trace of a crash. */
+  lastWords(): string[] {
+    const end = this.peer.process?.exitCode ?? this.peer.process?.signalCode ?? undefined
+    if (end === undefined) return []
+    const lines = textOf(logOf(this.peer), 'utf8').trimEnd().split('\n').slice(-20)
+    return [`its peer has ended with ${end}`, ...lines.map((line) => line.slice(0, 300))]
+  }
 }
 
 /** The state of the newest merge of each disk in a folder; undefined for a disk that has had none. */

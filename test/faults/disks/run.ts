@@ -57,6 +57,7 @@ export async function runOnce(run: Run, print: Print): Promise<boolean> {
     if (world.isClosing) return false
     world.note(`FAILED: ${(error as Error).stack}`)
     print(`FAILED: ${(error as Error).message}`)
+    for (const host of world.hosts) host.lastWords().forEach((line) => print(`  ${host.name}: ${line}`))
     await describeHosts(world)
     print(`logs: ${keepLogs(world.mesh)}`)
     return false

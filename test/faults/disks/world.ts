@@ -146,7 +146,7 @@ export class World {
     const isOver = async (): Promise<boolean> => {
       ran = await this.attempt(line, at)
       const code = ran.error?.code ?? ''
-      if (ran.code === 0 || !PASSING.has(code)) return true
+      if (ran.code === 0 || !(PASSING.has(code) || isTooSlowToGreet(ran, at))) return true
       this.tally.refusals.add(`${line.split(' ', 2).join(' ')} (${code})`)
       await sleep(RETRY_MS)
       return false
@@ -217,6 +217,13 @@ export class World {
     return this.dice.pick(this.harbour.filter(({ isUp }) => isUp))
   }
 }
+
+/** Whether a command has sent nothing, because a peer that still runs has not answered its greeting in time. */
+const isTooSlowToGreet = ({ error }: Ran, { peer }: Host): boolean =>
+  error?.code === 'DAEMON_UNREACHABLE' &&
+  !error.message.includes('during the command') &&
+  peer.process?.exitCode === null &&
+  peer.process.signalCode === null
 
 export const whyFailed = ({ code, err, error }: Ran): string =>
   error === undefined ? `exit ${code}: ${err.trim().split('\n').at(-1)}` : `${error.code}: ${error.message}`
