@@ -62,6 +62,7 @@ const PARAMETERS = {
   'no-witness': {},
   'silent-voter': {},
   'few-voters': {},
+  'no-third-site': {},
   'no-holder': {},
   /** The VM has left the limited site `site`, which gets no replica until `site return`. */
   'held-replica': { site: word },

@@ -286,6 +286,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       `${f.vm} has no synchronous copy: ${f.why}. Its rule stays, and it gets one as soon as that is mended`,
     next: (f) => `godwit peer list; or godwit vm protect ${f.vm} --rpo off --failover manual`,
   },
+  NOT_ARMED: {
+    retry: true,
+    exit: 4,
+    say: (f) => `${f.vm} is not armed: ${f.why}. Its rule stays, and it is armed as soon as that is mended`,
+    next: (f) => f.next,
+  },
   HOST_SILENT: {
     retry: true,
     exit: 4,
@@ -297,15 +303,16 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 4,
     say: (f) =>
-      `${f.vm} is armed: ${f.standby} takes it over by itself within seconds, with every flushed write`,
+      `${f.vm} is armed: ${f.standby} takes it over by itself ${f.isRemote === true ? 'within a minute, from its newest replica' : 'within seconds, with every flushed write'}`,
     next: (f) => `godwit vm show ${f.vm}`,
   },
   VM_WAITS: {
     retry: true,
     exit: 4,
-    say: (f) => `${f.vm} is armed, and waits for its site: ${f.standby} may have taken it over`,
+    say: (f) =>
+      `${f.vm} is armed, and waits for ${f.isRemote === true ? 'the mesh' : 'its site'}: ${f.standby} may have taken it over`,
     next: (f) =>
-      `bring ${f.standby} or a majority of the site back; or, once you know that ${f.standby} does not run it: godwit vm start ${f.vm} --force`,
+      `bring ${f.standby} or a majority of the ${f.isRemote === true ? 'mesh' : 'site'} back; or, once you know that ${f.standby} does not run it: godwit vm start ${f.vm} --force`,
   },
   FAILOVER_UNSAFE: {
     retry: false,

@@ -52,9 +52,10 @@ export type Failure =
   | { code: 'FILES_UNREADABLE'; why: string }
   | { code: 'HOST_ALIVE'; vm: string; host: string }
   | { code: 'NO_COPY'; vm: string; why: string }
+  | { code: 'NOT_ARMED'; vm: string; why: string; next: string }
   | { code: 'HOST_SILENT'; vm: string; host: string; afterMs: number; retryAfterMs: number }
-  | { code: 'FAILOVER_DUE'; vm: string; standby: string }
-  | { code: 'VM_WAITS'; vm: string; standby: string }
+  | { code: 'FAILOVER_DUE'; vm: string; standby: string; isRemote?: boolean }
+  | { code: 'VM_WAITS'; vm: string; standby: string; isRemote?: boolean }
   | { code: 'FAILOVER_UNSAFE'; vm: string; host: string }
   | { code: 'VM_UNKNOWN'; vm: string; sites: string[]; next: string }
   | { code: 'TWIN_RUNS'; vm: string; twin: string }

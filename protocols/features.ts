@@ -90,6 +90,7 @@ export const OWNED_FACTS = 41
 export const WAYS_BACK = 42
 export const IMAGE_COPIES = 43
 export const EARLY_STARTS = 44
+export const SITE_FAILOVER = 45
 
 /** All features, in the order of their levels. docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -390,6 +391,13 @@ export const FEATURES: readonly Feature[] = [
     name: 'early starts',
     gates: 'field `early` of VMs, of their origins and of spares; `isDrill` of an origin',
     until: '`--early` is refused, and drills record no reads',
+  },
+  {
+    level: SITE_FAILOVER,
+    name: 'failover between sites',
+    gates:
+      '`failover: site` in specs; `lease-set`, `lease-arm` and `lease-disarm`; field `lease` of `vm-recover`',
+    until: '`--failover site` is refused',
   },
 ]
 

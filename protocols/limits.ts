@@ -668,6 +668,23 @@ export const ARM_AFTER_MS = 3_000
 export const COPY_FAULT_MS = 10_000
 /** How long a peer that stops waits until the automatic failover of its VMs is disarmed. */
 export const DISARM_STOP_MS = 5_000
+
+/**
+ * The interval between two renewals of the lease of a VM with `failover: site`. The times of this lease have the same
+ * meaning as those of a standby's lease above, and are longer because they must outlast the hiccups of an ordinary line.
+ */
+export const SITE_LEASE_RENEW_MS = 5_000
+/** A guest with `failover: site` is frozen this long after the last confirmed renewal of its lease was sent. */
+export const SITE_LEASE_MS = 30_000
+/** Without a confirmed renewal for this long, the host disarms the VM. The rest of the lease is for an election and a commit. */
+export const SITE_LEASE_DISARM_MS = 10_000
+/** The holder of the replica takes the VM over this long after it last confirmed a renewal, with the same margin for drift. */
+export const SITE_TAKE_MS = 40_000
+assert(SITE_TAKE_MS / 1.1 >= SITE_LEASE_MS / 0.9 + 1_000)
+/** For how long the mesh's group must have had a leader before the holder takes a VM over. */
+export const SITE_TAKE_LED_MS = 10_000
+/** For how long all conditions must hold before a VM is armed for a takeover by another site. */
+export const SITE_ARM_AFTER_MS = 5_000
 /** How long `status` reports a takeover, so that a takeover at night is still shown the next day. */
 export const TAKEOVER_NOTICE_MS = 86_400_000
 /** A standby that is away or fails for this long is replaced, if another host can serve. A reboot takes less. */

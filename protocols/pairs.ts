@@ -6,7 +6,7 @@
  *   behind ──the copy has caught up──▶ synced ──a takeover is possible──▶ armed
  *      ◀─────── the copy fails ────────   ◀────────── no longer ──────────
  */
-import { epoch } from './epoch.ts'
+import { compareEpochs, epoch, type Epoch } from './epoch.ts'
 import { peerId, ulid } from './ids.ts'
 import { boolean, integer, type Of, oneOf, optional, record } from './shape.ts'
 
@@ -45,3 +45,7 @@ export const COPY_STATES = ['out-of-sync', 'armed', 'in-sync', 'disarming', 'cat
 
 /** Identifies one period during which a VM was armed for automatic failover. */
 export const ARMING = { epoch, n: pairNumber }
+export type Arming = { readonly epoch: Epoch; readonly n: number }
+
+/** Returns a negative number if `a` is the earlier arming, and 0 if both are the same. */
+export const compareArmings = (a: Arming, b: Arming): number => compareEpochs(a.epoch, b.epoch) || a.n - b.n

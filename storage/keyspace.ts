@@ -72,6 +72,10 @@ export const KEYSPACE = {
     prefix: 'standby/',
     what: 'synchronous copies on this host: for which epoch, and which leases it no longer renews',
   },
+  holder: {
+    prefix: 'holder/',
+    what: 'VMs of other sites that this peer may take over from their replicas, and which leases it no longer renews',
+  },
   health: { prefix: 'health/', what: 'VMs of this host that were restarted for their health, and how often' },
   cards: {
     prefix: 'cards/',

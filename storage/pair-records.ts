@@ -31,7 +31,11 @@ const pairNoteShape = record({
 export type PairNote = Of<typeof pairNoteShape>
 export const pairNote = codec('pair note', pairNoteShape)
 
-/** The record `standby/<vm>`: this host keeps a synchronous copy for the host that owns the VM in `epoch`. */
+/**
+ * The record `standby/<vm>`: this host keeps a synchronous copy for the host that owns the VM in `epoch`. The record
+ * `holder/<vm>` has the same shape, for a peer that may take the VM over from its replica. Its generations are those of
+ * the mesh's log, and `takes` names a recovery point.
+ */
 const standbyNoteShape = record({
   vm: vmId,
   epoch,

@@ -9,6 +9,7 @@ import { epoch } from '../protocols/epoch.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../protocols/ids.ts'
 import { DISKS_MAX, NICS_MAX, PROPOSAL_BYTES_MAX, TRACKERS_MAX } from '../protocols/limits.ts'
 import { began, rest, wishes } from '../protocols/move/messages.ts'
+import { siteLease } from '../protocols/site-leases.ts'
 import { recordVersion } from '../protocols/record-version.ts'
 import {
   boolean,
@@ -126,6 +127,8 @@ const grantShape = record(
     askedMs: optional(integer(0, 2 ** 52)),
     /** The VM's place in its fleet, as JSON (node/state/site-fleets.ts). */
     membership: optional(text(2 * PROPOSAL_BYTES_MAX)),
+    /** The newest terms of the lease under which another site may take the VM over. */
+    lease: optional(siteLease),
   }),
 )
 export type Grant = Of<typeof grantShape>

@@ -55,8 +55,19 @@ export const FEATURES = {
   events: { load: () => import('./monitoring/events/feature.ts'), answers: ['audit', 'events'] },
   failover: {
     load: () => import('./failover/feature.ts'),
-    answers: ['failover', 'pair', 'recovery', 'site.recover', 'spare', 'token.create-spare', 'vm.failover'],
-    isUsed: ({ agreement: { mesh } }) => leads(mesh) && Object.keys(mesh.state.spares ?? {}).length > 0,
+    answers: [
+      'failover',
+      'lease',
+      'pair',
+      'recovery',
+      'site.recover',
+      'spare',
+      'token.create-spare',
+      'vm.failover',
+    ],
+    isUsed: ({ agreement: { mesh }, config }) =>
+      (leads(mesh) && Object.keys(mesh.state.spares ?? {}).length > 0) ||
+      Object.values(mesh.state.armings ?? {}).some(({ holder }) => holder === config.identity.peer),
   },
   fleets: {
     load: () => import('./fleets/feature.ts'),

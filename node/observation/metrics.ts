@@ -114,6 +114,11 @@ const rows = {
     'Of a VM with rpo 0: 1 while its synchronous copy is in sync, else 0.',
   ),
   godwit_vm_armed: gauge('', OF_VM, 'Of a VM with automatic failover: 1 while it is armed, else 0.'),
+  godwit_vm_site_armed: gauge(
+    '',
+    OF_VM,
+    'Of a VM with failover to another site: 1 while it is armed, else 0.',
+  ),
   godwit_vm_cpu_ratio: gauge(
     'ratio',
     OF_VM,

@@ -45,7 +45,7 @@ import { changesFor, sourcesIn } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import { takeoverMark } from '../vm/takeover.ts'
-import type { Pairs } from '../features/failover/pairing/both-roles.ts'
+import type { Pairs } from '../features/failover/roles.ts'
 import { pairsOf } from '../features/failover/setup.ts'
 import { imagesIn } from '../features/points/host/holdings.ts'
 import { HealthWatcher } from '../features/vms/health/watcher.ts'
@@ -209,7 +209,7 @@ export class Guests {
         vms.promisedTo(vm) !== undefined ||
         images.retention.incomplete.markOf(this.#imagesUnder(vm)) !== undefined ||
         this.points.capturer.isCapturing(vm) ||
-        this.pairs.host.isWaiting(vm),
+        this.pairs.leases.isWaiting(vm),
       changed: () => demands.changed(),
     })
     this.presentation = new HostReport({ self, site, agreement, vms, unconfirmedGrants })
@@ -232,6 +232,7 @@ export class Guests {
 
   stop(): void {
     this.pairs.host.stop()
+    this.pairs.siteHost.stop()
     this.pairs.standby.stop()
     this.health.stop()
     this.points.stop()
@@ -309,6 +310,7 @@ export class Guests {
     if (this.unconfirmedGrants.whyCatchingUp() === undefined) this.moves.update()
     this.vms.reconcile()
     this.pairs.host.update()
+    this.pairs.siteHost.update()
     this.health.update()
     this.presentation.update()
   }
@@ -362,9 +364,11 @@ export class Guests {
         ...deviceMark(vm, this.vms, this.#ports.drivers),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
         copy: this.pairs.markOf(vm),
+        siteFailover: this.pairs.siteHost.markOf(vm),
         health: this.health.markOf(vm),
       }),
       whyPaired: (grant) => this.pairs.host.whyNoStart(grant),
+      whyLeased: (vm) => this.pairs.siteHost.whyLeased(vm),
       whileAlone: (...args) => this.pairs.host.whileAlone(...args),
       hasTakenCopy: (grant) => this.pairs.standby.hasTaken(grant),
       promoteCopy: (grant, done) => this.pairs.standby.promote(grant, done),

@@ -45,6 +45,8 @@ export type Wanted = {
    * may have lost this host's promise not to run the VM again.
    */
   readonly whyUnconfirmed?: string | undefined
+  /** Why a VM that is being deleted must keep its grant for now: another site could still take it over. */
+  readonly whyLeased?: Reason | undefined
   /**
    * Whether the VM's files here are the leftovers of a cancelled move, and this host has no grant (right to run the
    * VM).
@@ -132,6 +134,7 @@ const RULES: readonly Rule[] = [
     why: 'it is being deleted',
   },
   { when: (w, a) => w.deleting && isAlive(a), does: 'kill', why: 'it is being deleted' },
+  { when: (w) => w.whyLeased !== undefined && !isPlacedElsewhere(w), does: 'none', why: (w) => w.whyLeased },
   // Keep the grant (this host's record of its right to run the VM) while the folder of disks is missing. Without the
   // grant, disks that return with their mount would belong to nothing, and never become a recovery point.
   {

@@ -155,7 +155,8 @@ export class Vms {
       ...ports,
       grants: this.#grants,
       local: (vm) => this.#local(vm),
-      busyWith: (local) => this.#busyWith(local),
+      busyWith: (local) =>
+        this.#busyWith(local) ?? (deps.whyLeased(local.vm) && 'its lease from another site'),
       awaitsOperator: (local) => awaitsOperator(local, deps),
       runner: this.#runner,
       tasks: this.#tasks,

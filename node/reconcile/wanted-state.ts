@@ -8,6 +8,8 @@ import type { DiskState } from '../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
+import { compareArmings } from '../../protocols/pairs.ts'
+import type { SiteLease } from '../../protocols/site-leases.ts'
 import { isIndexOf } from '../../protocols/raft/genesis.ts'
 import { moveOfAttempt } from '../../migration/move/attempt.ts'
 import type { Grant } from '../../storage/records.ts'
@@ -93,6 +95,11 @@ export type Dependencies = {
    */
   whyPaired(grant: Grant): Reason | undefined
   /**
+   * Returns why the VM may not start, move or be deleted yet: another site may take it over
+   * (node/features/failover/between-sites/).
+   */
+  whyLeased(vm: VmId): Reason | undefined
+  /**
    * Begins work that needs the guest to be without its synchronous copy.
    *
    * @returns The callback to use in place of `done`, or undefined if `done` has been called with BUSY.
@@ -138,7 +145,13 @@ export const DEPENDENCY_MS = 300_000
 export function grantFrom(record: SiteVm, local: LocalVm, at: RecordPosition): Grant | undefined {
   const { grant: held } = local
   if (hasGivenUp(local, record.epoch)) return undefined
-  const agreed: Grant = { ...newGrant(record.id, record), boot: held?.boot ?? '', ...at }
+  const lease = newerLease(held?.lease, record.lease)
+  const agreed: Grant = {
+    ...newGrant(record.id, record),
+    boot: held?.boot ?? '',
+    ...at,
+    ...(lease && { lease }),
+  }
   const wish = openWish(held, record)
   const next = wish === undefined ? agreed : withWish(agreed, wish)
   if (held === undefined) return next
@@ -149,6 +162,10 @@ export function grantFrom(record: SiteVm, local: LocalVm, at: RecordPosition): G
   if (newer === 0 && isBefore(at, held)) return undefined
   return sameGrant(held, next) ? undefined : next
 }
+
+/** Returns the later terms of a VM's lease. A grant keeps its terms if a recovery has lost them from the site's log. */
+const newerLease = (held: SiteLease | undefined, logged: SiteLease | undefined): SiteLease | undefined =>
+  held !== undefined && (logged === undefined || compareArmings(logged, held) <= 0) ? held : logged
 
 /**
  * Whether a log position lies before the position in a VM's grant (its permission to run on this host). Returns false
@@ -171,6 +188,7 @@ const sameGrant = (a: Grant, b: Grant): boolean =>
   a.deleting === b.deleting &&
   a.wish?.atMs === b.wish?.atMs &&
   a.membership === b.membership &&
+  isDeepStrictEqual(a.lease, b.lease) &&
   isDeepStrictEqual(a.version, b.version) &&
   isSameRecord(a, b)
 
@@ -189,6 +207,7 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
     moving: deps.isMoving(local.vm),
     held: heldFor(local, deps, agreed),
     whyUnconfirmed: deps.whyUnconfirmed(local.vm),
+    whyLeased: local.grant?.deleting === true ? deps.whyLeased(local.vm) : undefined,
     abandoned:
       local.grant === undefined && local.arrival !== undefined && deps.isAbandoned(local.vm, local.arrival.m),
     hasOrigin: (local.grant?.origin ?? local.grant?.renewal) !== undefined,
@@ -246,7 +265,7 @@ function waitOf(local: LocalVm, deps: Dependencies, nowMs: number): Reason | und
   const barred = whyBarred(specOf(grant))
   if (barred !== undefined) return barred
   if (awaitsOperator(local, deps)) return because('other', 'autostart is off')
-  const paired = deps.whyPaired(grant)
+  const paired = deps.whyPaired(grant) ?? deps.whyLeased(local.vm)
   if (paired !== undefined) return paired
   const unmet = deps.unmetDependency(specOf(grant).dependsOn)
   if (unmet !== undefined && waitingSinceMs > 0 && nowMs - waitingSinceMs < DEPENDENCY_MS)

@@ -6,6 +6,7 @@ import { z } from 'zod'
 import { CONTAINER_ARCHS, DIGEST } from '../../storage/images/container-settings.ts'
 import { STALE_MS } from '../../protocols/limits.ts'
 import { MEASURES } from './history-tiers.ts'
+import { SITE_FAILOVER_STATES } from '../../protocols/site-leases.ts'
 import { COPY_STATES } from '../../protocols/pairs.ts'
 import { TAKEOVER_KINDS } from '../../protocols/points.ts'
 import { HEALTH_STATES } from '../../protocols/health.ts'
@@ -333,6 +334,16 @@ export const vmView = z.object({
     .object({ from: z.string(), how: z.enum(TAKEOVER_KINDS), at: z.string(), stateAt: z.string() })
     .optional()
     .describe('it was taken from a lost host in the last day, and goes on from its state of stateAt'),
+  siteFailover: z
+    .object({
+      state: z.enum(SITE_FAILOVER_STATES),
+      at: z.string().describe('the holder of its replica that takes it over, as site/name'),
+      why: z.string().describe('why it is not armed'),
+      cause: causeView.optional(),
+      since: z.string().optional().describe('since when it has waited or has not been armed, if that lasts'),
+    })
+    .optional()
+    .describe('its spec has `failover: site`'),
   copy: z
     .object({
       state: z.enum(COPY_STATES),

@@ -4,6 +4,7 @@ import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import { failed } from '../../protocols/outcome.ts'
 import { type CommandOf, machineOf } from './commands.ts'
 import { type Admission, ADMISSIONS } from './mesh-commands/admissions.ts'
+import { ARMINGS } from './mesh-commands/armings.ts'
 import { MOVES } from './mesh-commands/moves.ts'
 import { OPERATOR_KEYS } from './mesh-commands/operators.ts'
 import { PEERS } from './mesh-commands/peers.ts'
@@ -36,6 +37,7 @@ const rows = {
   ...NETWORK_ACCESS,
   ...SITE_RIGHTS_COMMANDS,
   ...PIN_COMMANDS,
+  ...ARMINGS,
 }
 
 export type MeshCommand = CommandOf<typeof rows>

@@ -17,6 +17,7 @@ import {
   QUIET,
   REMOVERS,
   REPEATED_JOINS,
+  SITE_FAILOVER,
   SITE_RIGHTS,
   UNATTENDED,
   VIEWER_TOKENS,
@@ -52,6 +53,8 @@ import {
   since,
   text,
 } from '../../protocols/shape.ts'
+import { ARMING } from '../../protocols/pairs.ts'
+import { meshArming } from '../../protocols/site-leases.ts'
 import { origin } from '../../protocols/points.ts'
 import { withVmRecord } from '../../protocols/vm-record.ts'
 import { budgetReport } from './budgets.ts'
@@ -106,9 +109,15 @@ export const pendingPower = { wanted, kill: boolean, atMs: integer(0, 2 ** 52) }
 
 /**
  * The details of a VM that was taken from a lost site: the origin of its disks, its former name, the time of the
- * recovery, and the period whose writes are lost.
+ * recovery, and the period whose writes are lost. `lease` is set if the VM was taken automatically after that lease.
  */
-export const recovered = record({ origin, was: name, atMs: wallMs, lostMs: wallMs })
+export const recovered = record({
+  origin,
+  was: name,
+  atMs: wallMs,
+  lostMs: wallMs,
+  lease: since(SITE_FAILOVER, optional(record(ARMING))),
+})
 
 const moveShape = record(
   withVmRecord({
@@ -248,7 +257,7 @@ const stateShape = record({
       epoch,
       /**
        * Whether the epoch was given by force, above any epoch that a host which is declared gone may hold (see the
-       * site's `vm-raise`).
+       * site's `vm-raise`). It is also set after an automatic takeover, of which the old home has not heard either.
        */
       unsafe: optional(boolean),
     }),
@@ -277,6 +286,8 @@ const stateShape = record({
   /** The limits of a new site that joins with a limited token, while `newSites` is absent. */
   newLimitedSites: since(WAYS_BACK, limits),
   pins: since(IMAGE_COPIES, optional(meshPins)),
+  /** The newest arming of each VM that has had `failover: site`. Read it with site-leases.ts. */
+  armings: since(SITE_FAILOVER, optional(dictionary(meshArming, 2 ** 20))),
 })
 
 type Fields = Of<typeof stateShape>

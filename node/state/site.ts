@@ -20,6 +20,7 @@ import {
   PLANS,
   POINTS,
   RUNTIMES,
+  SITE_FAILOVER,
   SITE_RIGHTS,
   WAYS_BACK,
 } from '../../protocols/features.ts'
@@ -66,6 +67,7 @@ import { disks, protectionText, specText as spec, wanted } from './vm-spec.ts'
 import { derived } from './mesh-index.ts'
 import { origin } from '../../protocols/points.ts'
 import { pair } from '../../protocols/pairs.ts'
+import { siteLease } from '../../protocols/site-leases.ts'
 import { sleepRecord } from './sleep.ts'
 import { pool } from './networks.ts'
 import { projects } from './projects.ts'
@@ -179,6 +181,8 @@ const vmShape = record(
     releasing: since(RUNTIMES, optional(list(name, HOST_DEVICES_MAX))),
     /** The version of the record, absent until its first change. Only vm-changes.ts changes a record. */
     version: since(OWNED_FACTS, optional(recordVersion)),
+    /** The terms of the lease under which another site may take the VM over. They outlast a change of the VM's host. */
+    lease: since(SITE_FAILOVER, optional(siteLease)),
   }),
 )
 export const reservationFields = {

@@ -49,7 +49,7 @@ export function checkRuntime(spec: NewSpec, refuse: Refuse): void {
   if (noDevices) refuse(['devices'], noDevices)
   const noCopy = limitOf(spec, 'synchronous copy')
   const noFailover = noCopy ?? limitOf(spec, 'automatic failover')
-  if (noFailover && spec.failover === 'automatic') refuse(['failover'], noFailover)
+  if (noFailover && ['automatic', 'site'].includes(spec.failover ?? '')) refuse(['failover'], noFailover)
   if (noCopy && isSynchronous(spec.protect ?? {})) refuse(['protect', 'rpo'], noCopy)
   if (isContainer(spec)) return checkContainer(spec, refuse)
   for (const key of ['container', 'isolation', 'sidecars'] as const)

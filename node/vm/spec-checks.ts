@@ -83,7 +83,7 @@ function crossCheck(spec: NewSpec, refuse: Refuse): void {
   }
   const contradiction = ownContradiction(spec)
   if (contradiction !== undefined) refuse(['placement', contradiction.key], contradiction.why)
-  if (spec.failover === 'automatic' && spec.policy === 'pinned') {
+  if (spec.failover !== 'manual' && spec.policy === 'pinned') {
     refuse(['failover'], 'automatic failover would take the VM from its host, which policy pinned forbids')
   }
 }

@@ -10,6 +10,7 @@ import {
   PLACEMENT,
   POINTS,
   RUNTIMES,
+  SITE_FAILOVER,
   SITE_RIGHTS,
   STACKS,
 } from '../../protocols/features.ts'
@@ -50,6 +51,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [BARRED_VMS, ({ barred }) => barred !== undefined],
   [FAST_DISKS, ({ machine = 1, pluggedCpus }) => machine >= 5 || pluggedCpus !== undefined],
   [OWNED_FACTS, ({ disks, removedDisks = [] }) => [...disks, ...removedDisks].some(({ ejected }) => ejected)],
+  [SITE_FAILOVER, ({ failover }) => failover === 'site'],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

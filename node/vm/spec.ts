@@ -194,10 +194,11 @@ export const storedSpec = z.strictObject({
     .default('autonomous')
     .describe('pinned: the VM stays on its host, and every move is refused'),
   failover: z
-    .enum(['manual', 'automatic'])
+    .enum(['manual', 'automatic', 'site'])
     .default('manual')
     .describe(
-      'automatic: its standby starts it when its host is lost. It needs `protect.rpo: 0` and a witness or a third host',
+      'automatic: its standby starts it when its host is lost. It needs `protect.rpo: 0` and a witness or a third host. ' +
+        'site: besides, the holder of its replica at another site starts it when its site is lost; it is frozen 30 s after its site is cut off',
     ),
   health: health.optional().describe('checks of the guest; a VM that keeps failing them is restarted'),
   protect: protection

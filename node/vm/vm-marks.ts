@@ -1,5 +1,6 @@
 /** Marks describe unusual conditions of a VM. The VM's host sets them, and samples, digests and views pass them on. */
 import type { COPY_STATES } from '../../protocols/pairs.ts'
+import type { SITE_FAILOVER_STATES } from '../../protocols/site-leases.ts'
 import type { TAKEOVER_KINDS } from '../../protocols/points.ts'
 import type { HealthMark } from '../../protocols/health.ts'
 import type { Cause } from '../../protocols/causes.ts'
@@ -18,6 +19,16 @@ export type CopyMark = {
    * The time since which the VM's synchronous copy has not met the VM's spec. It is absent for the first few seconds,
    * which are not a problem.
    */
+  readonly since?: string | undefined
+}
+
+/** The state of a VM with `failover: site`. `at` names the holder of its replica, and `why` says why it is not armed. */
+export type SiteFailoverMark = {
+  readonly state: (typeof SITE_FAILOVER_STATES)[number]
+  readonly at: string
+  readonly why: string
+  readonly cause?: Cause | undefined
+  /** The time since which the VM has waited or has not been armed. It is absent for the first seconds. */
   readonly since?: string | undefined
 }
 
@@ -44,6 +55,7 @@ export type VmMarks = {
   readonly takeover?: TakeoverMark | undefined
   readonly incomplete?: IncompleteMark | undefined
   readonly copy?: CopyMark | undefined
+  readonly siteFailover?: SiteFailoverMark | undefined
   readonly health?: HealthMark | undefined
   readonly lacksDisks?: { readonly hasPoint: boolean } | undefined
   readonly slow?: boolean | undefined
@@ -81,6 +93,7 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(takeover && { takeover }),
     ...(health && { health }),
     ...(copy && { copy: withoutUnset(copy) }),
+    ...(vm?.siteFailover && { siteFailover: withoutUnset(vm.siteFailover) }),
     ...(safeAt && { safeAt }),
     ...(unprotected && { unprotected: withoutUnset(unprotected) }),
   }

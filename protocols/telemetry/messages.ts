@@ -44,6 +44,7 @@ import {
   text,
 } from '../shape.ts'
 import { COPY_STATES } from '../pairs.ts'
+import { SITE_FAILOVER_STATES } from '../site-leases.ts'
 import { TAKEOVER_KINDS } from '../points.ts'
 import { HEALTH_STATES } from '../health.ts'
 import { PURPOSES_MAX } from '../traffic.ts'
@@ -313,6 +314,16 @@ const vmMarks = {
       state: known(...HEALTH_STATES),
       why: clipped(UNPROTECTED_WHY_MAX),
       restarts: integer(0, 2 ** 32),
+    }),
+  ),
+  /** The state of a VM with `failover: site`, the holder that may take it over, and the reason why it is not armed. */
+  siteFailover: optional(
+    record({
+      state: known(...SITE_FAILOVER_STATES),
+      at: text(128, 0),
+      why: clipped(UNPROTECTED_WHY_MAX),
+      cause,
+      since: optional(text(32)),
     }),
   ),
 }

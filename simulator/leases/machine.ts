@@ -1,5 +1,5 @@
 /** One machine of the lease model: the state that outlives its peer, and the ways in which it fails. */
-import { disarm } from '../../node/features/failover/pairing/both-roles.ts'
+import { disarm } from '../../node/features/failover/roles.ts'
 import type { SiteCommand } from '../../node/state/site-machine.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { Grant } from '../../storage/records.ts'

@@ -3,7 +3,7 @@
  * (node/features/failover/pairing/ports.ts).
  */
 import { PairHost } from '../../node/features/failover/pairing/host.ts'
-import type { NoteStore } from '../../node/features/failover/pairing/notes.ts'
+import type { NoteStore } from '../../node/features/failover/leases/notes.ts'
 import type { HostPorts, StandbyPorts } from '../../node/features/failover/pairing/ports.ts'
 import { Standby } from '../../node/features/failover/pairing/standby.ts'
 import type { Params } from '../../node/rpc/operations.ts'

@@ -58,6 +58,8 @@ export const OF_LIMITED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand
   'move-cancel': own,
   'vm-deleted': own,
   'vm-withhold': own,
+  // A site that is limited while one of its VMs is armed must still be able to disarm it.
+  'lease-disarm': own,
   'vm-ties': own,
   'queue-take': own,
   'queue-end': own,

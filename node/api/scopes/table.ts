@@ -327,6 +327,7 @@ export const RULES: readonly Rule[] = [
   ),
   // Jobs send these requests and cannot sign, so a site that requires signed commands from other sites refuses them.
   trusted(['plan.store', 'backup.revive', 'spare.recover'], [mesh.wholeMesh]),
+  trusted(['lease.open', 'lease.renew', 'lease.waive'], [mesh.wholeMesh]),
   trusted(['failover.recover'], [mesh.wholeMesh], { signed: SIGNED['failover.recover'] }),
   trusted(['recovery.mesh'], [mesh.wholeMesh], { signed: SIGNED['recovery.mesh'] }),
   trusted(['failover.run'], [mesh.wholeMesh], { signed: SIGNED['failover.run'] }),

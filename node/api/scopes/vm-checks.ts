@@ -139,6 +139,12 @@ export function checkSpec(request: Request, spec: NewSpec, site: string | undefi
     deny(request, 'a rule for backups uses the folders and keys of a host')
   if (rights.site !== undefined && spec.placement?.otherSites && !before?.placement?.otherSites)
     deny(request, 'placement.otherSites lets the VM leave the site')
+  if (
+    (rights.site ?? rights.project) !== undefined &&
+    spec.failover === 'site' &&
+    before?.failover !== 'site'
+  )
+    deny(request, 'failover: site lets another site take the VM, whatever its quotas are')
 }
 
 /** Refuses a destination outside the operator's site. That includes `auto`, which may choose another site. */

@@ -215,6 +215,10 @@ export const EVENTS = {
     'info',
     ({ name, standby }) => `${name} is armed: ${standby} takes it over if its host is lost`,
   ),
+  'vm-armed-for-site': ofFailover<{ holder: string }>(
+    'info',
+    ({ holder, name }) => `${name} is armed: ${holder} takes it over from its replica if its site is lost`,
+  ),
   'vm-disarming': ofFailover<Paired>('info', ({ name, why }) => `${name} is being disarmed; ${why}`),
   'vm-lease-forced': ofFailover<{ standby: string }>(
     'warn',
@@ -252,6 +256,11 @@ export const EVENTS = {
     'warn',
     ({ name, point, site }) =>
       `${name} was taken from site ${site} by force, which is unsafe, and goes on from point ${point}`,
+  ),
+  'vm-site-failed-over': ofFailover<{ site: string; point: string; job: string }>(
+    'warn',
+    ({ name, point, site }) =>
+      `${name} was taken over from site ${site}, whose lease has ended, and goes on from point ${point}`,
   ),
   'vm-forked': ofFailover<{ of: string; job: string }>(
     'warn',

@@ -3,6 +3,7 @@ import type { LeftBehind } from '../../vm/imports/foreign-vm.ts'
 import type { MoveForecast, Range, VmView } from '../../rpc/views.ts'
 import type { GuestAddresses } from '../../drivers/guest-access/addresses.ts'
 import { describeCopy } from '../../vm/copy-advice.ts'
+import { describeSiteFailover } from '../../vm/site-failover.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'
@@ -71,8 +72,11 @@ const vm = view<VmView>(fullName, [
     key: 'failover',
     wide: true,
     isSparse: true,
-    value: (v) => v.copy?.state ?? null,
-    text: ({ copy }) => (copy === undefined ? '-' : describeCopy(copy)),
+    value: (v) => (v.copy ?? v.siteFailover)?.state ?? null,
+    text: ({ copy, siteFailover }) =>
+      [copy && describeCopy(copy), siteFailover && `site: ${describeSiteFailover(siteFailover)}`]
+        .filter(Boolean)
+        .join('; ') || '-',
   },
   { key: 'health', wide: true, isSparse: true, value: (v) => v.health?.state ?? null },
   project,

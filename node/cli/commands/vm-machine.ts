@@ -1,6 +1,7 @@
 /** Commands that change a VM's spec. */
 import type { Command } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
+import { untilArmedForSite } from '../waits/site-failover.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
@@ -220,8 +221,10 @@ export async function sendChanges(
     session.note(
       `warning: its host ${waitsFor} does not answer, and goes by the old spec until it has reached its site again`,
     )
-  if (!dryRun && (session.text('failover') !== undefined || atOnce.includes('failover')))
+  if (!dryRun && (session.text('failover') !== undefined || atOnce.includes('failover'))) {
     await untilCopied(session, answered.value.id)
+    await untilArmedForSite(session, answered.value.id)
+  }
   await session.show('vm-changed', answered)
   return 0
 }

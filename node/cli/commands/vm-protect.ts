@@ -11,6 +11,7 @@ import { withImpliedKeys } from '../../vm/rule-changes.ts'
 import type { Protection } from '../../vm/spec-protection.ts'
 import type { Command, OptionRow } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
+import { untilArmedForSite } from '../waits/site-failover.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { changeRule } from '../spec-change.ts'
@@ -55,12 +56,16 @@ export const PROTECT_COMMANDS: readonly Command[] = [
     summary: 'Make recovery points of VMs regularly, or keep a synchronous copy',
     about:
       'Without options it shows the rule. A VM without a rule of its own has that of its site. With --rpo 0 it waits until the copy is in sync, ' +
-      'for up to an hour. An armed VM runs only with its standby or a majority of its site; `vm start --force` is the way out.',
+      'for up to an hour. An armed VM runs only with its standby or a majority of its site; `vm start --force` is the way out. ' +
+      'With --failover site it waits until the VM is armed. Such a VM runs only with the holder of its replica or a majority of the mesh.',
     arguments: [VMS],
     options: [
       ...RULE_OPTIONS,
       FAILOVER_FLAG,
-      { flags: '--detach', summary: 'return without waiting until the synchronous copy is in sync' },
+      {
+        flags: '--detach',
+        summary: 'return without waiting until the synchronous copy is in sync, or the VM is armed',
+      },
       { flags: '--default', summary: "remove the VM's own rule with its backups, so that it has its site's" },
     ],
     examples: [
@@ -73,6 +78,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
         'vm protect web --rpo 0 --failover automatic',
         'another host takes it over, and no flushed write is lost',
       ],
+      ['vm protect web --replica hill --rpo 30s --failover site', 'hill takes it over when its site is lost'],
     ],
     timeout: '30s',
     run: protectVm,
@@ -137,10 +143,11 @@ async function protectVm(session: Session): Promise<number> {
   const isCopyAsked = (changes['rpo'] ?? changes['replicas'] ?? failover) !== undefined
   if (isSynchronous(rule) && (isCopyAsked || !isSynchronous(before.protect ?? {})))
     await untilCopied(session, vm.id, await hostsNamed(session, vm.site))
+  if (isCopyAsked) await untilArmedForSite(session, vm.id)
   await session.showItem('protection', {
     vm: vm.name,
     ...rule,
-    ...((isSynchronous(rule) || spec.failover === 'automatic') && { failover: spec.failover }),
+    ...((isSynchronous(rule) || spec.failover !== 'manual') && { failover: spec.failover }),
   })
   noteCopy(session, vm.name, before.protect ?? {}, rule)
   for (const { every, to } of before.protect?.backups ?? [])

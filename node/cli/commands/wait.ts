@@ -48,13 +48,16 @@ const GOALS: Readonly<Record<string, Goal>> = {
     lacks: lacksCopy,
   },
   armed: {
-    isReached: ({ copy }) => copy?.state === 'armed',
-    progress: ({ copy }) => copy,
-    lacks: (shown, name) =>
-      lacksCopy(shown, name) ??
-      (shown.spec.failover === 'automatic'
-        ? undefined
-        : ['automatic failover', `godwit vm set ${name} --failover automatic`]),
+    isReached: ({ copy, siteFailover }) => (siteFailover ?? copy)?.state === 'armed',
+    progress: ({ copy, siteFailover }) => siteFailover ?? copy,
+    lacks(shown, name) {
+      if (shown.spec.failover === 'site') return undefined
+      const isAutomatic = shown.spec.failover === 'automatic'
+      return (
+        lacksCopy(shown, name) ??
+        (isAutomatic ? undefined : ['automatic failover', `godwit vm set ${name} --failover automatic`])
+      )
+    },
   },
 }
 

@@ -15,8 +15,10 @@ import { ANSWER_MS, Wait } from './wait.ts'
 
 export const FAILOVER_FLAG: OptionRow = {
   flags: '--failover <mode>',
-  summary: 'automatic: its standby starts it when its host is lost; needs --rpo 0',
-  choices: ['manual', 'automatic'],
+  summary:
+    'automatic: its standby starts it when its host is lost; needs --rpo 0. site: the holder of its replica starts it when its site ' +
+    'is lost, and it is frozen 30 s after its site is cut off',
+  choices: ['manual', 'automatic', 'site'],
 }
 
 /** The default timeout. It is long, because the first copy transfers all data of the disks. */
@@ -46,7 +48,7 @@ export async function untilCopied(
   const { protect = {}, spec, vm: first } = await show()
   if (!isSynchronous(protect)) return
   const name = nameOfCreated(session, first)
-  const isAutomatic = spec.failover === 'automatic'
+  const isAutomatic = spec.failover !== 'manual'
   if (isAutomatic) session.note(priceFor(name))
   if (session.has('detach')) return session.note(`godwit vm show ${name} says when its copy is in sync`)
   const wait = new Wait(session, session.timeoutOr(COPY_MS))

@@ -7,6 +7,7 @@ import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '.
 import type { FleetSiteView, FleetView } from '../../rpc/operations/rollouts.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { copyFaultOf, describeCopy } from '../../vm/copy-advice.ts'
+import { describeSiteFailover } from '../../vm/site-failover.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 
@@ -79,6 +80,12 @@ export const vmOf = (vm: VmView, nowMs: number) => ({
   ...(vm.incomplete && { incomplete: describeIncomplete(vm.incomplete) }),
   ...(vm.health && { health: vm.health.state }),
   ...(vm.unprotected && { unprotected: vm.unprotected.kind }),
+  ...(vm.siteFailover && {
+    siteFailover: {
+      text: describeSiteFailover(vm.siteFailover),
+      isFault: vm.siteFailover.since !== undefined,
+    },
+  }),
   ...(vm.copy && { copy: { text: describeCopy(vm.copy), isFault: copyFaultOf(vm) !== undefined } }),
   /**
    * The time of the VM's last report if that report is stale, or null. Unlike an age, it does not change until the next

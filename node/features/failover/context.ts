@@ -11,7 +11,7 @@ import type { Context as OfMoves } from '../moves/context.ts'
 import type { Context as OfPlacement } from '../placement/context.ts'
 import type { Context as OfPoints } from '../points/context.ts'
 import type { Context as OfVms } from '../vms/context.ts'
-import type { Pairs } from './pairing/both-roles.ts'
+import type { Pairs } from './roles.ts'
 
 export type Context = OfBackups &
   OfEarlyStarts &

@@ -12,7 +12,7 @@
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { TAKE_MS } from '../../../protocols/limits.ts'
+import { SITE_TAKE_MS, TAKE_MS } from '../../../protocols/limits.ts'
 import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { comparePoints, type Point } from '../../../protocols/points.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
@@ -21,6 +21,7 @@ import { requestOf } from '../../placement/hosts.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { homeOf, peersOfSite } from '../../state/mesh.ts'
+import { armedIn } from '../../state/site-leases.ts'
 import { isBySite } from '../../state/ties.ts'
 import { otherName } from '../../state/volumes.ts'
 import { ask } from '../../toolkit/ask.ts'
@@ -148,6 +149,7 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
   const name = vm?.name ?? catalog.name
   const silentMs = silenceOf(context, homes, vm?.host)
   if (vm !== undefined) refuseIf(whyNotYet(context, order, facts, vm, silentMs))
+  if (homes.length === 0) refuseIf(whyHolderTakes(context, id, name))
   const staysHome = order.as === undefined && (target?.site ?? siteId) === siteId
   // A site without a majority is recovered only with the answers of all its other peers.
   const needsAll = staysHome && homes[0]?.isWritable === false
@@ -225,6 +227,17 @@ function whyNotYet(
   return isLost
     ? undefined
     : { code: 'HOST_SILENT', vm: name, host: hostName, afterMs: silentMs, retryAfterMs }
+}
+
+/** Refuses the fork of a VM whose whole site is silent, while the holder of its replica is about to take it over. */
+function whyHolderTakes(context: Context, vm: VmId, name: string): Failure | undefined {
+  const { mesh } = context.agreement
+  const holder = armedIn(mesh.state, vm)?.holder
+  if (holder === undefined || isHostLost(context, holder)) return undefined
+  const isOverdue = (silenceOfSite(context, homeOf(mesh.state, vm).site) ?? 0) >= 3 * SITE_TAKE_MS
+  return isOverdue
+    ? undefined
+    : { code: 'FAILOVER_DUE', vm: name, standby: uniqueNameOf(context, holder), isRemote: true }
 }
 
 /**

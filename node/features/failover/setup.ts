@@ -8,24 +8,21 @@ import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { type Grant, replacedIn } from '../../../storage/records.ts'
 import { attempt, cancellable, type Routine, Runner, waitFor } from '../../base/routine.ts'
-import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import { majorityOf } from '../../cluster/agreement/site-majority.ts'
 import { WitnessContact } from '../../cluster/agreement/witness-contact.ts'
-import type { Observation } from '../../observation/observation.ts'
 import { PairHost } from './pairing/host.ts'
 import { storeCopy } from '../moves/host/standby-chunks.ts'
 import { keepCopy } from '../points/host/orphaned-copies.ts'
-import type { Pairs } from './pairing/both-roles.ts'
+import { bothLeases, type Pairs } from './roles.ts'
+import { type Dependencies as OfSites, holderOf, siteHostOf } from './between-sites/setup.ts'
+import { besideOtherLease } from './leases/shared-fence.ts'
 import type { HostPorts, StandbyPorts, Wish } from './pairing/ports.ts'
 import { Standby } from './pairing/standby.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
 import { placeCopy, whyNoTakeover } from '../../placement/place-copy.ts'
 import { readBytes, restoreUserData } from '../points/host/attachments.ts'
-import type { Points } from '../points/host/points.ts'
 import { holdersFor } from '../../state/replica-targets.ts'
 import type { Ports } from '../../ports.ts'
-import type { Vms } from '../../reconcile/vms.ts'
-import type { Rpc } from '../../rpc/rpc.ts'
 import { isRemoved, peersOfSite, refusesVms } from '../../state/mesh.ts'
 import { isWitness } from '../../state/site.ts'
 import { isSynchronous } from '../../vm/protection.ts'
@@ -49,21 +46,10 @@ import { whyNotServing } from '../../observation/host-status.ts'
 import { atHost, because, type Reason } from '../../../protocols/causes.ts'
 import { causeOfAbsence } from '../../placement/filters.ts'
 
-type Dependencies = {
-  readonly self: PeerId
-  readonly site: string
-  readonly agreement: Agreement
-  readonly rpc: Rpc
+type Dependencies = OfSites & {
   readonly images: { readonly pull: Pull; readonly retention: Retention }
-  readonly vms: Vms
-  readonly points: Points
-  observation(): Pick<Observation, 'liveness' | 'sample'>
-  isBlocked(): boolean
-  /** Returns whether a move needs exclusive control of the guest. */
-  isHandedOver(vm: VmId): boolean
   /** The epoch under which a VM is at home in another site, or was deleted. */
   endedUnder(vm: VmId): Epoch | undefined
-  changed(): void
 }
 
 /**
@@ -90,11 +76,16 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
     nameOf: (peer: PeerId) => nameOf(deps, peer),
     changed: () => deps.changed(),
   }
-  const host = new PairHost({
+  const siteHost = siteHostOf(
+    ports,
+    deps,
+    besideOtherLease(links, () => host),
+  )
+  const host: PairHost = new PairHost({
     ...shared,
     isReady: () => vms.isStarted && !deps.isBlocked(),
     lacksDisks: (vm) => vms.lacksDisks(vm),
-    links,
+    links: besideOtherLease(links, () => siteHost),
     seed: (vm, done) =>
       runner.run(deps.points.capturer.capture(vm, { cause: 'pair', keepMs: SEED_KEEP_MS }), done),
     spendSeed: (point) => deps.points.holdings.spend(point),
@@ -121,7 +112,15 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
     ...forStandby(ports, deps),
   })
   const markOfProcess = processMarks(ports, deps)
-  return { host, standby, copies, markOf: (vm) => host.markOf(vm) ?? markOfProcess(vm) }
+  return {
+    host,
+    standby,
+    siteHost,
+    holder: holderOf(ports, deps),
+    leases: bothLeases(host, siteHost),
+    copies,
+    markOf: (vm) => host.markOf(vm) ?? markOfProcess(vm),
+  }
 }
 
 function* removeCopy(ports: Ports, deps: Dependencies, vm: VmId): Routine {
@@ -268,7 +267,7 @@ function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): 
     const holders = holdersFor(agreement.mesh.state, target, { site, host: self })
     return holders.ok ? holders.value.filter((peer) => agreement.site.state.hosts[peer] !== undefined) : []
   })
-  return { isAutomatic: specOf(grant).failover === 'automatic', preferred }
+  return { isAutomatic: specOf(grant).failover !== 'manual', preferred }
 }
 
 /**

@@ -86,7 +86,7 @@ export const sentenceFor = ({ agreement }: Context, { why }: Reason<Words>): str
  */
 function whyNotBoth({ agreement, config }: Context, vm: SiteVm): Reason | undefined {
   const older = heldBy(agreement.site.state, config.identity.peer).copies.filter(
-    (other) => other.id < vm.id && specOf(other).failover === 'automatic',
+    (other) => other.id < vm.id && specOf(other).failover !== 'manual',
   )
   return whyPortTaken(vm, vm.host, older)
 }

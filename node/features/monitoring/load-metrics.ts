@@ -54,6 +54,10 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
       const copy = listed.get(id)?.copy
       return copy?.isAutomatic === true ? Number(copy.state === 'armed') : undefined
     }),
+    godwit_vm_site_armed: ofVms(({ id }) => {
+      const mark = listed.get(id)?.siteFailover
+      return mark && Number(mark.state === 'armed')
+    }),
     godwit_vm_cpu_ratio: ofVms(({ cpu }) => ratio(cpu)),
     godwit_vm_steal_ratio: ofVms(({ steal }) => ratio(steal)),
     godwit_vm_memory_ratio: ofVms(({ memory }) => ratio(memory)),

@@ -36,7 +36,7 @@ export function needsOf(context: Context): Needs {
       return { id, name, state: stateOf(id), isWitness: isWitness(host), votes: voters.includes(id) }
     }),
     hasRemoteWitness: witness !== undefined && !isLost(context, witness),
-    automatic: paired.find((vm) => specOf(vm).failover === 'automatic')?.name,
+    automatic: paired.find((vm) => specOf(vm).failover !== 'manual')?.name,
     synchronous: paired[0]?.name,
   }
 }

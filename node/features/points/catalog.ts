@@ -231,7 +231,16 @@ export const damagedPoint = ({ id, name, snapshot }: Point): Failure => ({
 export const otherHolders = ({ config }: Context, { holders }: Found): PeerId[] =>
   holders.map(({ peer }) => peer).filter((peer) => peer !== config.identity.peer)
 
-export function viewing(context: Context, { points }: Catalog): (point: Found) => PointView {
+/** Returns a recovery point that this peer holds, without asking other peers for their copies of it. */
+export function ownPoint({ config }: Context, holding: Holding): Found {
+  const summary = summaryOf(holding)
+  return {
+    ...summary,
+    holders: [{ peer: config.identity.peer, role: summary.role, hasChains: summary.hasChains }],
+  }
+}
+
+export function viewing(context: Context, { points }: Pick<Catalog, 'points'>): (point: Found) => PointView {
   const snapshots = new Map(points.flatMap(({ id, snapshot }) => (snapshot ? [[id, snapshot]] : [])))
   const current = lineageAfter(points.at(-1)).find((id) => snapshots.has(id))
   return (point) => ({

@@ -1,8 +1,14 @@
 /**
  * Checks that a VM with `failover: automatic` has a synchronous copy, through its own protection rule or its site's
- * rule.
+ * rule, and that a VM with `failover: site` has a replica at another site.
  */
 import type { Failure } from '../../../protocols/errors.ts'
+import { SITE_FAILOVER } from '../../../protocols/features.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { siteOfTarget } from '../../state/replica-targets.ts'
+import { whyNoSiteFailover } from '../../state/site-leases.ts'
+import { type SiteInMesh, turnedRule } from '../../state/turned-rule.ts'
+import type { Context } from '../../toolkit/context.ts'
 import { listed } from '../../base/text.ts'
 import type { SiteState } from '../../state/site.ts'
 import { isSynchronous } from '../../vm/protection.ts'
@@ -45,6 +51,40 @@ export function whyCopiesStay(site: SiteState, after: Protection): Failure | und
     .map(specOf)
     .flatMap(({ failover, name, protect }) => (failover === 'automatic' && !protect ? [name] : []))
   return names.length === 0 ? undefined : endsCopyOf(names)
+}
+
+/**
+ * Refuses a spec that has `failover: site` without a replica at a site that may take the VM over. A VM that is already in
+ * that state may still change in every other way.
+ * @param before The previous spec, or `undefined` for a new VM.
+ */
+export function whyNoOtherSite(
+  { agreement, config }: Pick<Context, 'agreement' | 'config'>,
+  id: VmId,
+  after: Keys,
+  before?: Keys,
+): Failure | undefined {
+  const place = { mesh: agreement.mesh.state, site: config.identity.site, state: agreement.site.state }
+  const whyOf = (spec: Keys | undefined): string | undefined =>
+    spec?.failover === 'site' ? whyNoTaker(place, { id, spec: JSON.stringify(spec) }) : undefined
+  const why = whyOf(before) === undefined ? whyOf(after) : undefined
+  if (why === undefined)
+    return after.failover === 'site' && before?.failover !== 'site'
+      ? agreement.mesh.lacks(SITE_FAILOVER)
+      : undefined
+  const next =
+    before?.failover === 'site'
+      ? 'the same command with --failover manual'
+      : 'the same command with --replica SITE, or without --failover site'
+  return { code: 'USAGE', why: `failover to another site is not possible: ${why}`, next }
+}
+
+function whyNoTaker(place: SiteInMesh, vm: { readonly id: VmId; readonly spec: string }): string | undefined {
+  const { mesh, site } = place
+  const sites = (turnedRule(place, vm).rule.replicas ?? []).map((target) => siteOfTarget(mesh, target, site))
+  const reasons = sites.filter((each) => each !== site).map((each) => whyNoSiteFailover(mesh, each))
+  if (reasons.length === 0) return 'its rule would have no replica at another site'
+  return (whyNoSiteFailover(mesh, site) ?? (reasons.includes(undefined) ? undefined : reasons[0]))?.why
 }
 
 const endsCopyOf = (names: readonly string[]): Failure => ({

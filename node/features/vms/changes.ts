@@ -39,7 +39,7 @@ import { namedSpecOf, specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { learnAbilities, type AbilitiesByHost } from '../placement/host-abilities.ts'
 import { checkNewRules } from '../placement/rule-checks.ts'
-import { whyNotAutomatic } from './automatic-failover.ts'
+import { whyNoOtherSite, whyNotAutomatic } from './automatic-failover.ts'
 import { freeVolumeIn, imageNamed, originsIn, standIns } from './creation.ts'
 import { askForPoolRoom, checkPoolRoom } from './pool-room.ts'
 import { showVm } from './list.ts'
@@ -309,11 +309,9 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   return { answer }
 }
 
-export function siteRefuses(
-  { agreement: { mesh, site }, config }: Context,
-  vm: SiteVm,
-  text: string,
-): Failure | undefined {
+export function siteRefuses(context: Context, vm: SiteVm, text: string): Failure | undefined {
+  const { agreement, config } = context
+  const { mesh, site } = agreement
   const before = specOf(vm)
   const spec = specOf({ spec: text })
   const place = { site: config.identity.site, host: vm.host, hosts: site.state.hosts }
@@ -327,7 +325,8 @@ export function siteRefuses(
       spec.protect,
       before.protect ?? mesh.state.formerHomes?.[vm.id]?.anchor?.rule,
     ) ??
-    whyNotAutomatic(site.state, spec, before)
+    whyNotAutomatic(site.state, spec, before) ??
+    whyNoOtherSite(context, vm.id, spec, before)
   )
 }
 

@@ -24,9 +24,9 @@ export type Context = OfImages &
         join<T>(vm: Pick<SiteVm, 'id' | 'name' | 'spec'>, commit: Routine<T>): Routine<T>
       }
     }
-    /** The part of node/features/failover/pairing/host.ts with which commands on a VM take account of its standby. */
+    /** The part of node/features/failover/roles.ts with which commands on a VM take account of its leases. */
     readonly pairs: {
-      readonly host: {
+      readonly leases: {
         leasedFrom(vm: VmId): PeerId | undefined
         isWaiting(vm: VmId): boolean
         force(vm: VmId, done: Done<void>): void

@@ -15,7 +15,7 @@ import type { Context } from './context.ts'
  * thousands of VMs.
  */
 const isAutomatic = (vm: SiteVm): boolean =>
-  vm.spec.includes('"automatic"') && specOf(vm).failover === 'automatic'
+  !vm.spec.includes('"failover":"manual"') && specOf(vm).failover !== 'manual'
 
 /** Explains why a VM's host reports no synchronous copy although the VM's settings or its site's rule suggest one. */
 export function copyWithoutRule({ agreement }: Context, vm: SiteVm): CopyMark | undefined {

@@ -47,7 +47,7 @@ import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { refusesRules } from '../placement/rule-checks.ts'
 import { findSleeper } from '../placement/sleep-placement.ts'
 import { termsFor } from '../placement/terms.ts'
-import { whyNotAutomatic } from './automatic-failover.ts'
+import { whyNoOtherSite, whyNotAutomatic } from './automatic-failover.ts'
 import { createElsewhere, siteAsked } from './create-away.ts'
 import { missingProtection, specWarnings } from './spec-warnings.ts'
 import { siteRule } from '../../vm/site-rule.ts'
@@ -167,7 +167,7 @@ export function* createNew(
   if (dryRun || spec.disks.some((disk) => disk.volume)) refuseIf(nameTaken(state, id ?? '', spec.name))
   refuseIf(whyNotHeld(state, id ?? '', { spec: JSON.stringify(spec) }))
   refuseIf(whyNoReplicas(context.agreement.mesh.state, place, spec.protect))
-  refuseIf(whyNotAutomatic(state, spec))
+  refuseIf(whyNotAutomatic(state, spec) ?? whyNoOtherSite(context, id ?? '', spec))
   const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
   const preferred = spec.disks.map((disk) => recordNamed(state, disk.volume ?? '')?.host).find(Boolean)
   return yield* create(context, {

@@ -53,7 +53,7 @@ export function* recordWanted(
   if (outcome.ok) return
   if (!UNANSWERED.has(outcome.failure.code)) refuse(outcome.failure)
   if (mayWish(context, vm)) return yield* wish(context, vm, want)
-  refuse(context.pairs.host.isWaiting(vm.id) ? waits(context, vm) : outcome.failure)
+  refuse(context.pairs.leases.isWaiting(vm.id) ? waits(context, vm) : outcome.failure)
 }
 
 /**
@@ -61,16 +61,18 @@ export function* recordWanted(
  * `force` the operator ends that wait, which is unsafe.
  */
 export function* waitUntilReleased(context: Context, vm: SiteVm, force = false): Routine {
-  const { host } = context.pairs
-  if (!host.isWaiting(vm.id)) return
-  const isReleased = yield* poll(DISARM_MS, () => !host.isWaiting(vm.id))
+  const { leases } = context.pairs
+  if (!leases.isWaiting(vm.id)) return
+  const isReleased = yield* poll(DISARM_MS, () => !leases.isWaiting(vm.id))
   if (!isReleased) {
     if (!force) refuse(waits(context, vm))
-    yield* waitFor((done) => host.force(vm.id, done))
+    yield* waitFor((done) => leases.force(vm.id, done))
   }
   const isThawed = yield* poll(THAW_MS, () => {
     const link = context.ports.drivers.pairing.links.of(vm.id)
-    const isFrozen = link?.isFenced === true || context.vms.isFrozen(vm.id)
+    // A guest that has both kinds of lease keeps its fence while the other lease goes on.
+    const isFenced = link?.isFenced === true && leases.leasedFrom(vm.id) === undefined
+    const isFrozen = isFenced || context.vms.isFrozen(vm.id)
     return !isFrozen && link?.state !== 'broken'
   })
   const next = `godwit vm show ${vm.name}`
@@ -94,7 +96,7 @@ function mayWish(
     compareEpochs(record.epoch, grant.epoch) === 0 &&
     !isLeaving &&
     !vms.hasGivenUp(id, grant.epoch) &&
-    pairs.host.leasedFrom(id) === undefined &&
+    pairs.leases.leasedFrom(id) === undefined &&
     (unconfirmedGrants.whyCatchingUp() ?? unconfirmedGrants.whyUnconfirmed(id)) === undefined
   )
 }
@@ -118,6 +120,9 @@ function* wish(context: Context, vm: SiteVm, { kill, wanted }: Want): Routine {
 }
 
 function waits(context: Context, { id, name }: SiteVm): Failure {
-  const standby = context.pairs.host.leasedFrom(id)
-  return { code: 'VM_WAITS', vm: name, standby: standby ? uniqueNameOf(context, standby) : 'its standby' }
+  const standby = context.pairs.leases.leasedFrom(id)
+  if (standby === undefined) return { code: 'VM_WAITS', vm: name, standby: 'its standby' }
+  const isRemote = context.agreement.site.state.hosts[standby] === undefined
+  const named = standby === '' ? 'another site' : uniqueNameOf(context, standby)
+  return { code: 'VM_WAITS', vm: name, standby: named, ...(isRemote && { isRemote }) }
 }

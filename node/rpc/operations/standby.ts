@@ -1,4 +1,7 @@
-/** The requests that a VM's host sends to the standby that has the VM's synchronous copy (peer-questions.ts). */
+/**
+ * The requests that a VM's host sends to the peers that may take the VM over (peer-questions.ts): the standby that has
+ * its synchronous copy, and the holder of its replica at another site.
+ */
 import { z } from 'zod'
 import { epoch } from '../../../protocols/epoch.ts'
 import { SITE_VMS_MAX, SPEC_BYTES_MAX, UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
@@ -75,4 +78,28 @@ export const PAIR_QUESTIONS = {
   },
   /** Tells the standby that its synchronous copy has caught up with the VM's disks in this session. */
   'pair.settle': { params: z.strictObject({ vm, session }), answer: z.unknown(), askers: 'site' },
+  /**
+   * Asks the holder of a VM's replica to accept renewals of a new lease. `why` is set if it does not, for example because
+   * it could not start the VM.
+   */
+  'lease.open': {
+    params: terms.extend({ n: z.int().min(1) }),
+    answer: z.object({ why: why.optional(), cause: causeView.optional() }),
+    askers: 'home',
+  },
+  /**
+   * Renews leases, each given as its VM, epoch and number. The answer lists the VMs whose renewal is refused. The holder
+   * takes none of the others over within SITE_TAKE_MS. Both messages are terse, because they cross a WAN every few seconds.
+   */
+  'lease.renew': {
+    params: z.strictObject({ of: z.array(z.tuple([vm, shaped(epoch), z.int().min(0)])).max(SITE_VMS_MAX) }),
+    answer: z.array(vm).max(SITE_VMS_MAX),
+    askers: 'mesh',
+  },
+  /** Asks the holder to promise never to take the VM over under this lease. `holds` is as in `pair.waive`. */
+  'lease.waive': {
+    params: terms.extend({ holds: shaped(epoch) }),
+    answer: z.object({ isWaived: z.boolean() }),
+    askers: 'home',
+  },
 } as const

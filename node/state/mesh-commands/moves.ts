@@ -18,6 +18,7 @@ import {
 } from '../../../protocols/features.ts'
 import { peerId, siteId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { compareArmings } from '../../../protocols/pairs.ts'
 import { heard, type Words } from '../../../protocols/phrases.ts'
 import { boolean, optional, since, text } from '../../../protocols/shape.ts'
 import { withVmRecord } from '../../../protocols/vm-record.ts'
@@ -28,6 +29,7 @@ import { homeOf, type MeshMove, moveFields, pendingPower, recovered, takenEpoch 
 import { named, offered, staleOffer } from '../move-offers.ts'
 import { HOME, itself, OPERATOR } from '../proposers.ts'
 import { begun, generationOf, isUncertain } from '../recovery.ts'
+import { armedIn } from '../site-leases.ts'
 import { disks, specText, wanted } from '../vm-spec.ts'
 import { brokenAtSite } from '../ties.ts'
 
@@ -162,7 +164,8 @@ export const MOVES = {
    * Takes a VM from a lost site by force, on an operator's order. This is unsafe, because that site may still run the
    * VM. It is stored as a move that the destination completed without an offer from the source, so both sites follow it
    * like any other move. It ends any move of the VM that is still undecided. `epoch` is the epoch of the VM's recovery
-   * point.
+   * point. With `recovered.lease` the holder of the VM's replica takes it after that lease has ended, which is safe. The
+   * command then fails unless the VM is still armed under that lease.
    */
   'vm-recover': meshRow(withVmRecord({ ...recoveryFields, spec: specText, disks, recovered }))({
     level: PAIRS,
@@ -175,6 +178,10 @@ export const MOVES = {
       if (home.site !== from || from === to)
         return failed({ code: 'STALE', what: { say: 'home-of', name }, expected: from, found: home.site })
       if (state.peers[host]?.site !== to) return failed({ code: 'NOT_ADMITTED', peer: host })
+      const { lease } = command.recovered
+      const armed = armedIn(state, vm)
+      if (lease !== undefined && (armed?.holder !== host || compareArmings(armed, lease) !== 0))
+        return failed({ code: 'CANCELLED', what: `the takeover of ${name}, which is not armed any more,` })
       const broken = brokenAtSite(state, to, { id: vm, name }, 'failover')
       if (broken !== undefined) return failed(broken)
       const generation = generationOf(state)
@@ -221,7 +228,7 @@ export const MOVES = {
   }),
 
   /**
-   * Deletes the newest move of a VM that its home site has deleted under this epoch. The record of the VM's home site
+   * Deletes the newest move and arming of a VM that its home site has deleted under this epoch. The record of the VM's home site
    * stays as a tombstone. From that record, a former home site that was cut off learns that its copy is void, and a
    * source that cancels an old move learns that the destination has taken the VM.
    */
@@ -230,6 +237,7 @@ export const MOVES = {
     uncommitted: 'dropped',
     apply(state, { vm, epoch: under }) {
       const move = state.moves[vm]
+      if (compareHomes(under, homeOf(state, vm).epoch) >= 0) delete state.armings?.[vm]
       if (move === undefined) return ok(undefined)
       if (move.state === 'intended')
         return failed({ code: 'BUSY', vm: move.name, by: { say: 'move', m: move.m } })

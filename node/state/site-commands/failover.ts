@@ -1,14 +1,15 @@
 /**
- * Commands about synchronous copies (protocols/pairs.ts). A host's `pair-set` that turns off a VM's automatic takeover
+ * Commands about leases and synchronous copies (protocols/pairs.ts). A host's `pair-set` that turns off a VM's automatic takeover
  * competes with the standby's `pair-take`, which takes the VM over. The first of them in the log wins.
  */
 import { nextPlacement } from '../../../protocols/epoch.ts'
-import { PAIRS } from '../../../protocols/features.ts'
+import { PAIRS, SITE_FAILOVER } from '../../../protocols/features.ts'
 import { peerId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { ARMING, PAIR_TERMS, siteGeneration } from '../../../protocols/pairs.ts'
+import { ARMING, compareArmings, PAIR_TERMS, siteGeneration } from '../../../protocols/pairs.ts'
 import { origin } from '../../../protocols/points.ts'
 import { boolean, optional } from '../../../protocols/shape.ts'
+import { SITE_LEASE } from '../../../protocols/site-leases.ts'
 import { noRoom } from '../capacity.ts'
 import { siteRow } from '../commands.ts'
 import { isArmed, pairOf } from '../pair-status.ts'
@@ -75,6 +76,24 @@ export const PAIR_COMMANDS = {
       vm.pair = { epoch, n: 0, state: 'behind', standby: vm.host, reserves, generation: generationOf(state) }
       Object.assign(vm, { host, epoch, origin: command.origin, disks: command.disks })
       return ok(epoch)
+    },
+  }),
+
+  /**
+   * Sets the terms of the lease under which another site may take the VM over (protocols/site-leases.ts). Terms with a
+   * number that the log has reached, or from before a recovery of the log, have no effect.
+   */
+  'lease-set': siteRow({ vm: vmId, ...SITE_LEASE })({
+    level: SITE_FAILOVER,
+    by: HOST,
+    uncommitted: 'dropped',
+    apply(state, { vm: id, ...terms }) {
+      const vm = state.vms[id]
+      if (vm === undefined) return noVm(id)
+      if (!hasEpoch(vm, terms.epoch)) return staleEpoch(vm, terms.epoch)
+      const isLate = vm.lease !== undefined && compareArmings(terms, vm.lease) <= 0
+      if (!isLate && terms.siteGeneration === generationOf(state)) vm.lease = terms
+      return ok(vm.epoch)
     },
   }),
 }

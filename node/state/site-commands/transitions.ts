@@ -6,18 +6,20 @@
  *   spec      the new spec describes the disks from which the VM continues
  *   volumes   a volume that these disks lack is lost, and keeps its name; a volume that they bring gets a free name
  *   renewal   a fleet's pending disk update ends with the spec for which it was made
+ *   lease     a takeover in a recovered log doubts the lease under which another site may take the VM
  *   fleet     the VM's checks do not count until the site's leader has compared the disks with the revision
  *
  * Below level TRANSITIONS a step is an entry of its own. Existing logs have such entries, so the rows of the steps are
  * frozen.
  */
-import { STACKS, TRANSITIONS, WAYS_BACK } from '../../../protocols/features.ts'
+import { SITE_FAILOVER, STACKS, TRANSITIONS, WAYS_BACK } from '../../../protocols/features.ts'
 import { diskRevision, type DiskRevision } from '../../../protocols/fleets.ts'
 import { failed } from '../../../protocols/outcome.ts'
 import { optional } from '../../../protocols/shape.ts'
 import { basedOn, basis, whyOutdated } from '../basis.ts'
 import { type CommandOf, commandShape, siteRow } from '../commands.ts'
 import { fleetOfVm } from '../site-fleets.ts'
+import { doubtLease } from '../site-leases.ts'
 import type { SiteState, SiteVm } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { specText } from '../vm-spec.ts'
@@ -74,6 +76,7 @@ export const TRANSITION = {
       }
       if (at.level >= WAYS_BACK && before !== undefined && before.host !== vm.host)
         vm.formerHost = before.host
+      if (at.level >= SITE_FAILOVER && (kind === 'vm-failover' || kind === 'pair-take')) doubtLease(state, vm)
       if (spec !== undefined) {
         const named = withFreeVolumeNames(state, { vm: vm.id, spec, origin }, 'point')
         changeRecord(state, vm, { spec: named, renewal: undefined }, at)

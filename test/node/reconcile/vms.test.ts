@@ -68,6 +68,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     hasPoint: () => false,
     protectionOf: () => ({}),
     whyPaired: () => undefined,
+    whyLeased: () => undefined,
     whileAlone: (_vm, _why, done) => done,
     steer: () => {},
     readyCards: (_vm, _from, done) => done(),

@@ -2,6 +2,7 @@
 import { many, span } from '../../../endpoints/status/page/phrases.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import { describeCopy, isInSync } from '../../../vm/copy-advice.ts'
+import { describeSiteFailover } from '../../../vm/site-failover.ts'
 import type { Moment } from './timeline.ts'
 
 export type Protection = Pick<Answer<'vm.show'>, 'protect' | 'vm'> & {
@@ -46,6 +47,7 @@ export function layersOf(given: Protection): Layer[] {
   const historyDetail = protect.every ? `every ${protect.every}, and ${snapshots}` : snapshots
   return [
     standbyOf(given),
+    ...siteFailoverOf(given),
     layer('Replica', replicatedAt(given), knowsPoints, replicaDetail, faultOf('late')),
     layer('Backup', backup?.at, knowsBackups, backupDetail, vm.backupFault?.why),
     layer('History', points.at(-1)?.at, knowsPoints, historyDetail, faultOf('paused')),
@@ -61,6 +63,18 @@ function standbyOf({ vm }: Protection): Layer {
   if (vm.copy.state === 'armed')
     return { name, value: 'In sync', detail: `${vm.copy.at} takes over`, tone: 'good' }
   return { name, value: 'In sync', detail, tone: vm.copy.isAutomatic === true ? 'warn' : 'good' }
+}
+
+function siteFailoverOf({ vm }: Protection): Layer[] {
+  const name = 'Site failover'
+  if (vm.siteFailover === undefined) return []
+  const { at, state, why } = vm.siteFailover
+  if (vm.stale)
+    return [
+      { name, value: 'Unknown', detail: `last seen ${describeSiteFailover(vm.siteFailover)}`, tone: 'warn' },
+    ]
+  if (state === 'armed') return [{ name, value: 'Armed', detail: `${at} takes over`, tone: 'good' }]
+  return [{ name, value: state === 'waits' ? 'Waits' : 'Not armed', detail: why, tone: 'warn' }]
 }
 
 /** Says what the loss of the VM's host would cost, and what the loss of its site would cost. */

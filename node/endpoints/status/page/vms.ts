@@ -17,7 +17,8 @@ const isOdd = (vm: Vm): boolean =>
   vm.job !== '' ||
   isIll(vm) ||
   vm.unprotected !== undefined ||
-  vm.copy?.isFault === true
+  vm.copy?.isFault === true ||
+  vm.siteFailover?.isFault === true
 
 const ONLY: Readonly<Record<string, (vm: Vm) => boolean>> = {
   all: () => true,
@@ -175,10 +176,10 @@ function safetyOf({ asOf }: PageData, { incomplete, safeAt, unprotected }: Vm): 
     >`
 }
 
-const copyOf = ({ copy }: Vm): Markup | '' =>
-  copy === undefined
+const failoverOf = (mark: Vm['copy']): Markup | '' =>
+  mark === undefined
     ? ''
-    : html`<br /><small class="text ${copy.isFault ? 'warn' : 'soft'}">${copy.text}</small>`
+    : html`<br /><small class="text ${mark.isFault ? 'warn' : 'soft'}">${mark.text}</small>`
 
 function row(data: PageData, look: Look, vm: Vm, isMore = false): Markup {
   const isFlat = look.sort !== 'site'
@@ -196,7 +197,9 @@ function row(data: PageData, look: Look, vm: Vm, isMore = false): Markup {
           ><br />${name(vm.host)}</small
         >
       </th>
-      <td>${stateOf(data, vm)}${healthOf(vm)}${safetyOf(data, vm)}${copyOf(vm)}</td>
+      <td>
+        ${stateOf(data, vm)}${healthOf(vm)}${safetyOf(data, vm)}${failoverOf(vm.copy)}${failoverOf(vm.siteFailover)}
+      </td>
       <td class="wide">${name(vm.host)}</td>
       <td class="wide soft">${many(vm.cpus, 'CPU')}, ${size(vm.memoryMiB * 1_024 ** 2)}</td>
       ${

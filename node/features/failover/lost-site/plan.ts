@@ -28,11 +28,13 @@ import { withBridges } from '../../moves/host/bridge-map.ts'
 import { learnAbilities } from '../../placement/host-abilities.ts'
 import { reachableHosts } from '../../placement/reachable-hosts.ts'
 import { findSleeper } from '../../placement/sleep-placement.ts'
-import { choose, findPoints, readPoint, viewing } from '../../points/catalog.ts'
+import { choose, findPoints, ownPoint, readPoint, viewing } from '../../points/catalog.ts'
+import type { Holding } from '../../points/host/holdings.ts'
+import { findSite } from '../../../toolkit/ask-site.ts'
 import { whyUnsupported } from '../../points/point-jobs.ts'
 import { withoutUnableHosts } from '../able-host.ts'
 import { planMesh } from './mesh-log.ts'
-import { recoveredVms } from './recovered.ts'
+import { type RecoveredVm, recoveredVms } from './recovered.ts'
 import { findRemains, type KnownVm, type Remains } from './remains.ts'
 import { whySealed } from './secrets.ts'
 import { fromAfar } from '../../early-starts/early-points.ts'
@@ -117,20 +119,53 @@ type Findings = {
   readonly hosts: readonly Host[]
 }
 
-function* planOf(
+/**
+ * Plans an automatic takeover by this peer of running VMs of another site, from replicas that it holds itself. It asks no
+ * other site.
+ * @param isTrial Whether the VMs still run at their site, as in a drill.
+ */
+export function* planFromOwnReplicas(
+  context: Context,
+  site: string,
+  replicas: readonly Holding[],
+  isTrial: boolean,
+): Routine<Step[]> {
+  const { peer: host } = context.config.identity
+  const view = viewing(context, { points: [] })
+  const ready = yield* parallel(replicas, function* (holding): Routine<Candidate> {
+    const { point } = holding
+    const known = {
+      id: point.vm,
+      name: point.name,
+      spec: point.spec,
+      start: true,
+      hasReplica: true,
+      isGone: false,
+    }
+    const sealed = yield* whySealed(context, point, [host])
+    return { ...known, point, view: view(ownPoint(context, holding)), holders: [host], sealed }
+  })
+  const order = { site: findSite(context, site), host, drill: isTrial, bridges: undefined }
+  return yield* placeAll(context, order, ready, reachableHosts(context), undefined)
+}
+
+const recoveredFrom = (context: Context, { site }: Order): RecoveredVm[] =>
+  recoveredVms(context).filter(({ from }) => from === site.name)
+
+/**
+ * Gives each VM a name and a host at this site, in the order of their starts.
+ * @param lastMs The time at which the lost site was last known to be alive.
+ */
+function* placeAll(
   context: Context,
   order: Order,
-  { found, heardMs, hosts, remains }: Findings,
-): Routine<Plan> {
+  ready: readonly Candidate[],
+  hosts: readonly Host[],
+  lastMs: number | undefined,
+): Routine<Step[]> {
   const { agreement, config, ports } = context
-  const earlier = recoveredVms(context).filter(({ from }) => from === order.site.name)
-  const ready = found.flatMap(({ vm, replica }): Candidate[] =>
-    replica.ok ? [{ ...vm, ...replica.value, spec: withBridges(replica.value.point, order.bridges) }] : [],
-  )
-  // The time of a recovery point also proves that the site was still alive then.
-  const lastMs = heardMs && Math.max(heardMs, ...ready.map(({ point }) => point.atMs))
   const names = new Map([
-    ...earlier.map(({ name, was }) => [was, name] as const),
+    ...recoveredFrom(context, order).map(({ name, was }) => [was, name] as const),
     ...namesOf(agreement.site.state, order.site.name, ready),
   ])
   const site = { ...agreement.site.state, vms: { ...agreement.site.state.vms } }
@@ -185,6 +220,22 @@ function* planOf(
   }
   const planned: Step[] = []
   for (const candidate of inStartOrder(ready)) planned.push(yield* stepOf(candidate))
+  return planned
+}
+
+function* planOf(
+  context: Context,
+  order: Order,
+  { found, heardMs, hosts, remains }: Findings,
+): Routine<Plan> {
+  const { config } = context
+  const earlier = recoveredFrom(context, order)
+  const ready = found.flatMap(({ vm, replica }): Candidate[] =>
+    replica.ok ? [{ ...vm, ...replica.value, spec: withBridges(replica.value.point, order.bridges) }] : [],
+  )
+  // The time of a recovery point also proves that the site was still alive then.
+  const lastMs = heardMs && Math.max(heardMs, ...ready.map(({ point }) => point.atMs))
+  const planned = yield* placeAll(context, order, ready, hosts, lastMs)
   const lostMesh = order.drill ? undefined : planMesh(context, order.site, remains.meshLogs)
   const first = lostMesh?.failure
   const vms: VmRecovery[] = [

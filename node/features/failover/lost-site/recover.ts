@@ -8,6 +8,8 @@
  * that lack it. If the lost site held the mesh's majority, the command first has that log recovered (mesh-log.ts).
  */
 import { printGeneration } from '../../../../protocols/epoch.ts'
+import type { Failure } from '../../../../protocols/errors.ts'
+import type { Arming } from '../../../../protocols/pairs.ts'
 import { PAIRS, WAYS_BACK } from '../../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
@@ -106,7 +108,9 @@ export const SITE_RECOVERY = {
       // Checks that the VM does not already run, because another command may have brought it back since the site's
       // recovery was planned.
       yield* claimMachine(context, job, { id: params.name, name: point.name })
-      return yield* take(context, job, point, params)
+      // The recovery is refused if the lost site has come back during the download.
+      refuseIf(whyBack(context, params.from))
+      return yield* takeVm(context, job, point, params)
     })
   },
 } satisfies Handlers
@@ -161,24 +165,34 @@ function* recoverVm(
     .join('; ')
 }
 
-function* take(context: Context, job: Job, point: Point, order: Params<'recovery.take'>): Routine<JobResult> {
+function whyBack(context: Context, from: string): Failure | undefined {
+  const back = connectedOf(context, from).find(
+    (peer) => context.observation.liveness.stateOf(peer) === 'alive',
+  )
+  const site = context.agreement.mesh.state.sites[from]?.name ?? from
+  return back === undefined ? undefined : { code: 'SITE_ALIVE', site, peer: uniqueNameOf(context, back) }
+}
+
+/** `lease` is set for an automatic takeover, which the mesh's log allows only while the VM is armed under that lease. */
+type TakeOrder = Pick<Params<'recovery.take'>, 'from' | 'lostMs' | 'spec' | 'start'> & {
+  readonly lease?: Arming
+}
+
+/** Makes this host the VM's host in the mesh's log, and waits until the VM is in its wanted state here. */
+export function* takeVm(context: Context, job: Job, point: Point, order: TakeOrder): Routine<JobResult> {
   const { agreement, config, ports } = context
   const { peer: host, site: to } = config.identity
-  const { from, lostMs, spec, start } = order
+  const { from, lease, lostMs, spec, start } = order
   const { addresses, disks, epoch, vm } = point
   const { name } = specOf(order)
   const site = agreement.mesh.state.sites[from]?.name ?? from
   job.endIfCancelled(`the recovery of ${name}`)
-  // The recovery is refused if the lost site has come back during the download.
-  const back = connectedOf(context, from).find(
-    (peer) => context.observation.liveness.stateOf(peer) === 'alive',
-  )
-  if (back !== undefined) refuse({ code: 'SITE_ALIVE', site, peer: uniqueNameOf(context, back) })
   const recovered = {
     origin: originOf(job.id, point),
     was: point.name,
     atMs: Math.round(ports.clock.wallMs()),
     lostMs,
+    ...(lease && { lease }),
   }
   const terms = {
     m: job.id,
@@ -198,7 +212,13 @@ function* take(context: Context, job: Job, point: Point, order: Params<'recovery
   }
   job.phase('starting')
   yield* proposeMesh(context, { kind: 'vm-recover', ...terms, wanted: start ? 'running' : 'stopped' })
-  ports.events.record('vm-recovered', { vm, name, site, point: point.id, job: job.id })
+  ports.events.record(lease ? 'vm-site-failed-over' : 'vm-recovered', {
+    vm,
+    name,
+    site,
+    point: point.id,
+    job: job.id,
+  })
   return yield* untilStarted(context, { id: vm, name }, () => {
     const started = startedHere(context, { id: vm, name }, job.id)
     // The job also waits for the site's log, which records the VM only after its host has it.

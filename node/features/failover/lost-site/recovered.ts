@@ -11,7 +11,7 @@ export function recoveredVms(context: Context): RecoveredVm[] {
   const nameOf = (site: string): string => mesh.state.sites[site]?.name ?? 'a removed site'
   return movesHome(mesh.state).flatMap(({ from, host, name, recovered, to, vm: id, wanted }) => {
     if (recovered === undefined) return []
-    const { atMs, lostMs, was } = recovered
+    const { atMs, lease, lostMs, was } = recovered
     return [
       {
         id,
@@ -23,6 +23,7 @@ export function recoveredVms(context: Context): RecoveredVm[] {
         start: wanted === 'running',
         atMs,
         lostMs,
+        isAutomatic: lease !== undefined,
         backMs: backSince(context, from),
       },
     ]
@@ -53,6 +54,8 @@ export type RecoveredVm = {
   readonly start: boolean
   readonly atMs: number
   readonly lostMs: number
+  /** Whether the VM was taken over after its lease had ended, so that it cannot run at `from` too. */
+  readonly isAutomatic?: boolean
   /** The time since which `from` has answered again. */
   readonly backMs?: number | undefined
 }

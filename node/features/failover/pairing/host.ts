@@ -1,10 +1,10 @@
 /**
  * The half of a pair that runs on the VM's host. It looks at each VM (paired-vm.ts), asks host-rules.ts for the next steps, and performs them.
  *
- *     leases.ts   renewals and fences      catch-up.ts   how a copy gets in sync      arming.ts   when a VM is armed
+ *     ../leases/  renewals and fences      catch-up.ts   how a copy gets in sync      arming.ts   when a VM is armed
  */
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
-import { DISARM_STOP_MS, LEASE_RENEW_MS } from '../../../../protocols/limits.ts'
+import { DISARM_STOP_MS, LEASE_MS, LEASE_RENEW_MS } from '../../../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
 import { pairNote, type PairNote } from '../../../../storage/pair-records.ts'
 import type { Grant } from '../../../../storage/records.ts'
@@ -13,8 +13,8 @@ import { SingleFlight } from '../../../base/single-flight.ts'
 import { pairOf, standbyOf } from '../../../state/pair-status.ts'
 import type { CopyMark } from '../../../vm/vm-marks.ts'
 import { IN_DOUBT, isForgotten, isFree, isInDoubt, type Sight, type Step, stepsOf } from './host-rules.ts'
-import { Leases } from './leases.ts'
-import { Notes } from './notes.ts'
+import { type Lease, Leases } from '../leases/leases.ts'
+import { Notes } from '../leases/notes.ts'
 import { PairedVm, placedBy } from './paired-vm.ts'
 import type { HostPorts } from './ports.ts'
 import { because, type Reason } from '../../../../protocols/causes.ts'
@@ -30,6 +30,8 @@ export class PairHost {
   readonly #runner: Runner
   readonly #notes: Notes<PairNote>
   readonly #leases: Leases
+  /** The records that an earlier process of this peer has written. */
+  readonly #inherited: readonly PairNote[]
   readonly #vms = new Map<VmId, PairedVm>()
   /** The last reported state of each VM's synchronous copy. */
   readonly #marks = new Map<VmId, CopyMark>()
@@ -40,14 +42,24 @@ export class PairHost {
     this.#ports = ports
     this.#runner = new Runner(ports.clock)
     this.#notes = new Notes(ports.store, 'pair', pairNote)
-    this.#leases = new Leases(ports, this.#notes, this.#runner, () => this.update())
+    this.#inherited = this.#notes.all()
+    this.#leases = new Leases({
+      clock: ports.clock,
+      tasks: this.#runner,
+      links: ports.links,
+      leaseMs: LEASE_MS,
+      leaseOf: (vm) => this.#leaseOf(vm),
+      askRenewal: (standby, leases, done) =>
+        ports.rpc.call(standby, 'pair.renew', { leases }, done, { timeoutMs: LEASE_MS }),
+      changed: () => this.update(),
+    })
     ports.links.onChange(() => this.update())
   }
 
   /** Starts to renew leases. Call it before the guests are adopted, because their leases are already running out. */
   start(): void {
     this.#runner.nowAndEvery(LEASE_RENEW_MS, () => {
-      this.#leases.renew()
+      this.renew()
       this.update()
     })
   }
@@ -70,10 +82,12 @@ export class PairHost {
 
   /**
    * Renews the leases of all of this host's VMs with their standbys at once. Call it when a standby has connected,
-   * because that standby may have missed renewals.
+   * because that standby may have missed renewals. The lease of a VM without a guest is left to expire.
    */
   renew(): void {
-    if (!this.#runner.isStopped) this.#leases.renew()
+    const isRenewed = (vm: VmId): boolean => !this.#ports.isReady() || this.#ports.links.of(vm) !== undefined
+    if (!this.#runner.isStopped)
+      this.#leases.renew(this.#notes.all().flatMap(({ vm }) => (isRenewed(vm) ? vm : [])))
   }
 
   update(): void {
@@ -106,6 +120,14 @@ export class PairHost {
   /** The standby that may take the VM when its lease ends. */
   leasedFrom(vm: VmId): PeerId | undefined {
     return this.#notes.of(vm)?.lease?.standby
+  }
+
+  leaseEnd(vm: VmId): number | undefined {
+    return this.#leases.endOf(vm)
+  }
+
+  usesFence(vm: VmId): boolean {
+    return this.leasedFrom(vm) !== undefined
   }
 
   /** Whether the VM waits for its standby or a majority, or will once its lease has ended. */
@@ -149,6 +171,14 @@ export class PairHost {
       end()
       done(outcome)
     }
+  }
+
+  #leaseOf(vm: VmId): Lease | undefined {
+    const note = this.#notes.of(vm)
+    if (note?.lease === undefined) return undefined
+    const { epoch, n, standby } = note.lease
+    const isNew = note.state === 'armed' && !this.#inherited.some(({ lease }) => lease === note.lease)
+    return { epoch, n, lessor: standby, isNew }
   }
 
   #isInDoubt(vm: VmId): boolean {
@@ -225,7 +255,12 @@ export class PairHost {
       case 'propose':
         return this.#ports.propose({ kind: 'pair-set', ...terms, generation }, done)
       case 'ask-waiver':
-        return this.#leases.askWaiver(vm, grant.epoch, done)
+        return this.#leases.askWaiver(
+          vm,
+          ({ epoch, lessor, n }, told) =>
+            this.#ports.rpc.call(lessor, 'pair.waive', { vm, epoch, n, holds: grant.epoch }, told),
+          done,
+        )
       case 'lift-fence':
         return links.fence(vm, undefined, done)
       case 'unpair':
@@ -258,7 +293,7 @@ export class PairHost {
       // The fence, which freezes the guest when its lease ends, is lifted directly. That also covers a guest that the
       // driver cannot adopt.
       if (had !== undefined && note.lease === undefined) this.#ports.links.fence(vm, undefined, () => {})
-      if (had === undefined && note.lease !== undefined) this.#leases.renew()
+      if (had === undefined && note.lease !== undefined) this.renew()
       this.#ports.changed()
       this.update()
     }

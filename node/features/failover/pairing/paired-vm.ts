@@ -15,7 +15,8 @@ import type { CopyMark } from '../../../vm/vm-marks.ts'
 import { type Conditions, SOON, whyNotArmed } from './arming.ts'
 import { CatchUp } from './catch-up.ts'
 import { IN_DOUBT, isInDoubt, type Sight } from './host-rules.ts'
-import type { Leases } from './leases.ts'
+import type { Leases } from '../leases/leases.ts'
+import { Streak } from '../leases/streak.ts'
 import type { HostPorts, Wish } from './ports.ts'
 import { StandbyChoice } from './standby-choice.ts'
 import { atHost, because, type Reason } from '../../../../protocols/causes.ts'
@@ -39,15 +40,17 @@ export class PairedVm {
    * until when a retry is expected.
    */
   readonly #alone = { why: '', count: 0, untilMs: 0 }
-  #calmSinceMs = Infinity
+  readonly #calm: Streak
   #isAutomatic = false
   /** The way in which the VM's protection falls short of its spec, and the time at which that began. */
-  #fault = { kind: '', sinceMs: 0, since: '' }
+  readonly #fault: Streak
   /** Why the VM's synchronous copy fell behind. It is set until the copy has caught up. */
   #whyBroken: string | undefined
 
   constructor(ports: HostPorts, note: PairNote | undefined) {
     this.#ports = ports
+    this.#calm = new Streak(ports.clock)
+    this.#fault = new Streak(ports.clock)
     this.catchUp = new CatchUp(ports, note)
     this.#choice = new StandbyChoice(ports, note?.standby)
   }
@@ -108,16 +111,13 @@ export class PairedVm {
 
   /** Returns the state of the VM's synchronous copy as operators see it, or undefined for a VM that should have no copy. */
   mark(): CopyMark | undefined {
-    const { clock } = this.#ports
     const mark = this.#state()
     const isWell = mark?.state === 'in-sync' && !this.#isAutomatic
     const kind = mark === undefined || isWell ? '' : FAULTS[mark.state]
-    if (kind !== this.#fault.kind)
-      this.#fault = { kind, sinceMs: clock.nowMs(), since: new Date(clock.wallMs()).toISOString() }
     // A VM whose automatic takeover cannot be turned off is reported once the rest of the lease has passed, because the
     // guest is frozen then.
     const afterMs = kind === 'waits' ? LEASE_MS - LEASE_DISARM_MS : COPY_FAULT_MS
-    const lasts = kind !== '' && clock.nowMs() - this.#fault.sinceMs >= afterMs
+    const since = this.#fault.observe(kind, afterMs)
     if (mark === undefined) return undefined
     const { cause, ...shown } = mark
     return {
@@ -125,7 +125,7 @@ export class PairedVm {
       // A synchronous copy without a fault needs no advice for operators, so its reports carry no cause.
       ...(kind !== '' && { cause }),
       ...(this.#isAutomatic && { isAutomatic: true }),
-      ...(lasts && { since: this.#fault.since }),
+      ...(since && { since }),
     }
   }
 
@@ -169,7 +169,7 @@ export class PairedVm {
     known: Pick<Conditions, 'hasRoom' | 'isStandbyStopping' | 'isStopping' | 'silentMs'>,
     note: PairNote | undefined,
   ): Reason | undefined {
-    const { clock, self } = this.#ports
+    const { self } = this.#ports
     const { host } = this.#choice
     const why = whyNotArmed({
       ...known,
@@ -182,10 +182,9 @@ export class PairedVm {
       whyUnprepared: this.#choice.whyUnprepared(),
       whyNoMajority: this.#ports.whyNoMajority(),
     })
-    const nowMs = clock.nowMs()
-    this.#calmSinceMs = why === undefined ? Math.min(this.#calmSinceMs, nowMs) : Infinity
+    const isCalm = this.#calm.observe(why === undefined ? 'calm' : '', ARM_AFTER_MS) !== undefined
     if (why !== undefined || note?.state === 'armed') return why
-    return nowMs - this.#calmSinceMs >= ARM_AFTER_MS && this.#choice.hasAnswered() ? undefined : SOON
+    return isCalm && this.#choice.hasAnswered() ? undefined : SOON
   }
 }
 

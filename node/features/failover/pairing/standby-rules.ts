@@ -1,21 +1,17 @@
 /**
  * Decides what a standby may do for one VM. The code is pure, and standby.ts acts on the answers.
  *
- * The standby confirms the lease renewals of the VM's host, because it is the only peer that can take the VM over
- * automatically. A renewal therefore needs no Raft leader, and goes on during an election.
- *
- * Invariant: the standby proposes a takeover only TAKE_MS after the last renewal that it confirmed, and after it has
- * synced a *bar*, a record that makes it refuse further renewals.
+ * The standby is the lessor of the VM's host (../leases/lease-rules.ts), and the site's log decides its takeover.
  */
 import { compareEpochs, type Epoch } from '../../../../protocols/epoch.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { TAKE_LED_MS, TAKE_MS } from '../../../../protocols/limits.ts'
+import { type Arming, compareArmings } from '../../../../protocols/pairs.ts'
 import type { StandbyNote } from '../../../../storage/pair-records.ts'
 import { isArmed, pairOf } from '../../../state/pair-status.ts'
 import { generationOf } from '../../../state/recovery.ts'
 import type { SiteState, SiteVm } from '../../../state/site.ts'
-
-export type Arming = { readonly epoch: Epoch; readonly n: number }
+import { isBarred, mayTake } from '../leases/lease-rules.ts'
 
 export type Sight = {
   readonly self: PeerId
@@ -35,23 +31,11 @@ export type Sight = {
   readonly ledMs: number
 }
 
-const compare = (a: Arming, b: Arming): number => compareEpochs(a.epoch, b.epoch) || a.n - b.n
-
-export const isBarred = (bar: Arming | undefined, arming: Arming): boolean =>
-  bar !== undefined && compare(arming, bar) <= 0
-
-/**
- * Returns whether the standby may confirm a lease renewal. It needs a local record for that epoch, because otherwise it
- * may have taken the VM long ago.
- */
-export const mayRenew = (note: StandbyNote | undefined, arming: Arming): boolean =>
-  note !== undefined && compareEpochs(note.epoch, arming.epoch) === 0 && !isBarred(note.bar, arming)
-
 export function isTakeDue({ copy, ledMs, note, record, self, silentMs, site }: Sight): boolean {
   const pair = record && isArmed(site, record) ? record.pair : undefined
   if (pair?.standby !== self || note === undefined || copy === undefined || pair.copy !== copy) return false
-  const isOwnBar = note.bar?.takes === copy && note.bar.isWaived !== true && compare(note.bar, pair) === 0
-  return (isOwnBar || mayRenew(note, pair)) && silentMs >= TAKE_MS && ledMs >= TAKE_LED_MS
+  const isOfOtherCopy = isBarred(note.bar, pair) && note.bar?.takes !== copy
+  return !isOfOtherCopy && mayTake(note, pair) && silentMs >= TAKE_MS && ledMs >= TAKE_LED_MS
 }
 
 /**
@@ -81,7 +65,7 @@ export const isTaking = ({ note, site }: Sight, arming: Arming): boolean =>
 function isOnlyForced({ note, record, site }: Sight): boolean {
   const bar = note?.bar
   const pair = record && pairOf(record)
-  if (bar === undefined || pair === undefined || compare(pair, bar) < 0) return false
+  if (bar === undefined || pair === undefined || compareArmings(pair, bar) < 0) return false
   return pair.state !== 'armed' || pair.generation !== generationOf(site)
 }
 

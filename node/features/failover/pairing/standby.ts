@@ -14,7 +14,7 @@ import type { VmId } from '../../../../protocols/ids.ts'
 import { DISARM_STOP_MS } from '../../../../protocols/limits.ts'
 import { type Done, failed, must, ok, type Outcome, refuse } from '../../../../protocols/outcome.ts'
 import { attachedTo, withoutMemory } from '../../../../protocols/points.ts'
-import { standbyNote, type StandbyNote } from '../../../../storage/pair-records.ts'
+import type { StandbyNote } from '../../../../storage/pair-records.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import { attempt, poll, type Routine, Runner, suspend, waitFor } from '../../../base/routine.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
@@ -25,18 +25,11 @@ import { generationOf } from '../../../state/recovery.ts'
 import type { SiteVm } from '../../../state/site.ts'
 import { inStartOrder } from '../../../vm/start-order.ts'
 import { NewCopies } from './new-copies.ts'
-import { Notes } from './notes.ts'
+import { isBarred } from '../leases/lease-rules.ts'
+import { Lessor } from '../leases/lessor.ts'
+import type { Notes } from '../leases/notes.ts'
 import type { StandbyPorts } from './ports.ts'
-import {
-  type Arming,
-  isBarred,
-  isNeedless,
-  isTakeDue,
-  isTaking,
-  mayRenew,
-  mayWaive,
-  type Sight,
-} from './standby-rules.ts'
+import { isNeedless, isTakeDue, isTaking, mayWaive, type Sight } from './standby-rules.ts'
 import { brokenAtHost } from '../../../state/ties.ts'
 import { transition } from '../../../state/site-commands/transitions.ts'
 import { findTakenSpec } from './taken-spec.ts'
@@ -52,13 +45,10 @@ const OBTAIN_MS = 5_000
 export class Standby {
   readonly #ports: StandbyPorts
   readonly #runner: Runner
+  readonly #lessor: Lessor
   readonly #notes: Notes<StandbyNote>
   readonly #new: NewCopies
   readonly #work = new SingleFlight()
-  readonly #renewedMs = new Map<VmId, number>()
-  /** The leases whose renewal is refused (barred), by VM. An entry takes effect at once, before it is on disk. */
-  readonly #bars = new Map<VmId, Arming>()
-  readonly #startedMs: number
   #ledSinceMs = Infinity
   #isLooking = false
   #isStopping = false
@@ -66,9 +56,9 @@ export class Standby {
   constructor(ports: StandbyPorts) {
     this.#ports = ports
     this.#runner = new Runner(ports.clock)
-    this.#notes = new Notes(ports.store, 'standby', standbyNote)
+    this.#lessor = new Lessor(ports, 'standby')
+    this.#notes = this.#lessor.notes
     this.#new = new NewCopies(ports, this.#runner)
-    this.#startedMs = ports.clock.nowMs()
   }
 
   start(): void {
@@ -95,13 +85,10 @@ export class Standby {
    */
   renew(leases: Params<'pair.renew'>['leases']): Answer<'pair.renew'> {
     const isStopping = this.#isStopping
-    const renewed = leases
-      .filter(
-        (lease) => mayRenew(this.#noteOf(lease.vm), lease) && !isBarred(this.#bars.get(lease.vm), lease),
-      )
-      .filter(({ vm }) => !isStopping || this.#isArmed(vm))
-    for (const { vm } of renewed) this.#renewedMs.set(vm, this.#ports.clock.nowMs())
-    for (const { vm } of leases) if (this.#noteOf(vm) === undefined) this.#close(vm)
+    const renewed = leases.filter(
+      (lease) => (!isStopping || this.#isArmed(lease.vm)) && this.#lessor.confirm(lease.vm, lease),
+    )
+    for (const { vm } of leases) if (this.#lessor.noteOf(vm) === undefined) this.#close(vm)
     return { confirmed: renewed.map(({ vm }) => vm), isStopping }
   }
 
@@ -120,7 +107,7 @@ export class Standby {
     // The ban on lease renewals (the bar) is dropped if its takeover can never be committed, as in `#noteToOpen`. This
     // log may never reach the bar's epoch, so the bar would block every lease.
     const isVoid = note.bar?.takes !== undefined && compareEpochs(note.bar.epoch, holds) > 0
-    if (isVoid) this.#bars.delete(vm)
+    if (isVoid) this.#lessor.unbar(vm)
     const { epoch, n } = note.bar !== undefined && !isVoid && isBarred(note.bar, arming) ? note.bar : arming
     const bar = { epoch, n, generation: generationOf(sight.site) }
     this.#notes.write(vm, { ...note, bar }, (outcome) => done(outcome.ok ? ok(true) : outcome))
@@ -138,7 +125,7 @@ export class Standby {
     const { copies } = this.#ports
     const { copy, point, vm } = order
     let record = this.#checkOrder(order)
-    const isTrusted = this.#noteOf(vm) !== undefined || this.#new.hasMade(vm, copy)
+    const isTrusted = this.#lessor.noteOf(vm) !== undefined || this.#new.hasMade(vm, copy)
     if (copies.of(vm)?.id !== copy || !isTrusted) {
       this.#watch()
       const state = yield* this.#new.make(vm, copy, point, record.host)
@@ -190,7 +177,7 @@ export class Standby {
     if (forced.generation === generation || this.#ports.hasGrant(vm)) return { ...note, bar: forced }
     // A takeover in an abandoned generation of the log is void. Its epoch may be later than any epoch of this log, and
     // would block every lease.
-    this.#bars.delete(vm)
+    this.#lessor.unbar(vm)
     return { ...note, bar: { epoch, n, generation } }
   }
 
@@ -221,7 +208,7 @@ export class Standby {
     // The synchronous copy is also used if the takeover's record is missing after a recovery, because a restored data
     // folder may have lost that record too. Disks made from the images would lack every write that the copy has
     // received.
-    return generation > 0 && this.#noteOf(vm) === undefined
+    return generation > 0 && this.#lessor.noteOf(vm) === undefined
   }
 
   /**
@@ -309,8 +296,7 @@ export class Standby {
     const take = { vm, epoch, n, host: self, disks: copy.point.disks, origin, ...(force && { force }) }
     const unlock = yield* this.#lock(record)
     try {
-      this.#bars.set(vm, bar)
-      yield* waitFor((done) => this.#notes.write(vm, { ...note, bar }, done))
+      yield* waitFor((done) => this.#lessor.bar({ ...note, bar }, done))
       yield* waitFor((done) => copies.close(vm, done))
       const read = { ...record }
       const obtain = (images: DiskState): Routine<boolean> => this.#obtain(copy, host, images)
@@ -343,10 +329,7 @@ export class Standby {
   }
 
   #forget(vm: VmId): void {
-    if (this.#work.isRunning(vm)) return
-    this.#notes.write(vm, undefined, (outcome) => {
-      if (outcome.ok) for (const each of [this.#renewedMs, this.#bars]) each.delete(vm)
-    })
+    if (!this.#work.isRunning(vm)) this.#lessor.forget(vm)
   }
 
   /**
@@ -364,11 +347,6 @@ export class Standby {
     return record !== undefined && isArmed(site.state, record) && record.pair?.standby === self
   }
 
-  #noteOf(vm: VmId): StandbyNote | undefined {
-    const note = this.#notes.of(vm)
-    return note?.incarnation === this.#ports.incarnation ? note : undefined
-  }
-
   #look(vm: VmId): Sight {
     const { clock, copies, self, site } = this.#ports
     const nowMs = clock.nowMs()
@@ -377,10 +355,10 @@ export class Standby {
       site: site.state,
       index: site.appliedIndex,
       record: site.state.vms[vm],
-      note: this.#noteOf(vm),
+      note: this.#lessor.noteOf(vm),
       copy: copies.of(vm)?.id,
       hasGrant: this.#ports.hasGrant(vm),
-      silentMs: nowMs - (this.#renewedMs.get(vm) ?? this.#startedMs),
+      silentMs: this.#lessor.silentMs(vm),
       ledMs: nowMs - this.#ledSinceMs,
     }
   }

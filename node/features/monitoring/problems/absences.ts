@@ -22,6 +22,7 @@ import {
   row,
   vmCommand,
   vmsThat,
+  waitsForMesh,
 } from './row.ts'
 import { forAbandoned, forRefusedFailover } from './refusals.ts'
 import { forMoving, forStranded, remedy } from './remedies.ts'
@@ -53,6 +54,7 @@ const hasKnownCause = (vm: VmView): boolean =>
   hasFailed(vm) ||
   isPaused(vm) ||
   isFenced(vm) ||
+  waitsForMesh(vm) ||
   vm.slow === true ||
   vm.lacksDisks !== undefined ||
   copyFaultOf(vm) === 'disarming' ||

@@ -138,6 +138,7 @@ export const ADVICE: AdviceTable = {
   'no-witness': { copy: addWitness, arming: () => ADD_WITNESS },
   'silent-voter': { copy: (vm, known, cause) => forHosts(vm, known) ?? forSilentVoter(vm, known, cause) },
   'few-voters': { copy: (vm, known) => forHosts(vm, known) ?? forFewVoters(vm, known) },
+  'no-third-site': GENERAL,
   'no-holder': { points: nameHolders },
   'site-limited': { points: nameHolders },
   'held-replica': { points: forHeldReplica },

@@ -3,6 +3,7 @@ import { SILENT_PHASE } from '../../../../storage/backup/backups.ts'
 import { listed } from '../../../base/text.ts'
 import type { JobView, VmView } from '../../../rpc/views.ts'
 import { copyFaultOf } from '../../../vm/copy-advice.ts'
+import { howToArmForSite } from '../../../vm/site-failover.ts'
 import type { CopyMark } from '../../../vm/vm-marks.ts'
 import { lostDiskOf } from './lost-data.ts'
 import { neighbours, withoutCopy, waitForHosts, forUnfitStandby } from './protection-remedies.ts'
@@ -111,6 +112,19 @@ export const PROTECTION_ROWS = {
       `${sentence(copy?.why ?? '', known)} Each flushed write is on two hosts, but no host takes over by itself. ${copy && howToArm(copy)}`,
     since: copySince,
     ...remedy(forUnarmed),
+  }),
+  'no-site-failover': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) =>
+      vms.filter(
+        (vm) => vm.siteFailover?.state === 'unarmed' && vm.siteFailover.since !== undefined && !isLost(vm),
+      ),
+    title: vmsThat('is not armed for the loss of its site', 'are not armed for the loss of their sites'),
+    text: ([{ siteFailover: mark }], known) =>
+      `${sentence(mark?.why ?? '', known)} No other site takes over by itself. ${sentence((mark && howToArmForSite(mark)) ?? 'it is armed as soon as that has passed', known)}`,
+    since: ({ siteFailover }) => timeOf(siteFailover?.since),
+    next: (vms) => vmCommand('show', vms),
+    does: () => 'see whether it is armed',
   }),
   'lagging-copy': row<VmView>({
     level: 'watch',

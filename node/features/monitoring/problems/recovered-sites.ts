@@ -1,7 +1,8 @@
 /**
- * Builds what `godwit status` shows for a day after `site recover` has taken over the VMs of a lost site, and for a day
+ * Builds what `godwit status` shows for a day after `site recover` or an automatic failover has taken over the VMs of a lost site, and for a day
  * after that site has returned.
  */
+import { SITE_LEASE_MS } from '../../../../protocols/limits.ts'
 import { listed } from '../../../base/text.ts'
 import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
 import type { Cases, Known, Remedy } from './row.ts'
@@ -21,10 +22,17 @@ export function recoveredText(vms: readonly RecoveredVm[]): string {
   const losses = vms.map(
     ({ lostMs, name }) => `${name} lacks about the last ${Math.max(1, Math.round(lostMs / 1_000))} s`,
   )
+  const isAutomatic = vms.every((vm) => vm.isAutomatic)
+  const ifCutOff = isAutomatic
+    ? `If ${site} is only cut off, its guests are frozen there, and their disks have up to ${SITE_LEASE_MS / 1_000} s of writes more.`
+    : `If ${site} is only cut off, its guests run there too until it is back.`
   const old = vms.every(isBack)
     ? `${site} is back: it ends its guests, and keeps their disks as recovery points.`
-    : `If ${site} is only cut off, its guests run there too until it is back.`
-  return `An operator has forced that, which is unsafe: ${listed(losses)}. ${old} Nothing moves back by itself.`
+    : ifCutOff
+  const how = isAutomatic
+    ? `${site} has stopped renewing the lease`
+    : 'An operator has forced that, which is unsafe'
+  return `${how}: ${listed(losses)}. ${old} Nothing moves back by itself.`
 }
 
 /** Advises the way back once the old site answers. The VMs are that site's own data, even if it is limited. */

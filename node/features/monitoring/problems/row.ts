@@ -173,6 +173,9 @@ export const isPaused = ({ cause, copy, health, job, state, wanted }: VmView): b
 export const isPausedBy = ({ cause }: Pick<VmView, 'cause'>, by: PauseReason): boolean =>
   cause?.code === 'paused' && cause.by === by
 export const isFenced = (vm: VmView): boolean => vm.state === 'paused' && isPausedBy(vm, 'fenced')
+/** Whether a VM is frozen or off because another site may have taken it over. */
+export const waitsForMesh = (vm: VmView): boolean =>
+  vm.siteFailover?.state === 'waits' && (vm.siteFailover.since !== undefined || isFenced(vm))
 export const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 export const isLost = ({ hostState }: VmView): boolean => isHostSilent(hostState)
 /**

@@ -25,8 +25,10 @@ import {
   type Remedy,
   row,
   sentence,
+  timeOf,
   vmCommand,
   vmsThat,
+  waitsForMesh,
 } from './row.ts'
 import { advise } from './advice.ts'
 
@@ -44,7 +46,10 @@ const resume = (vms: Cases<VmView>): string[] => vmCommand('resume', vms)
 export const VM_ROWS = {
   'waiting-vm': row<VmView>({
     level: 'act',
-    of: ({ vms }) => vms.filter((vm) => (copyFaultOf(vm) === 'disarming' || isFenced(vm)) && !isLost(vm)),
+    of: ({ vms }) =>
+      vms.filter(
+        (vm) => (copyFaultOf(vm) === 'disarming' || (isFenced(vm) && !waitsForMesh(vm))) && !isLost(vm),
+      ),
     title: vmsThat('waits for a majority', 'wait for a majority'),
     text: ([{ copy, name }]) =>
       copy?.at === ''
@@ -54,6 +59,20 @@ export const VM_ROWS = {
     on: hostOf,
     next: ([vm]) => ['godwit', 'vm', 'start', placeOf(vm), '--force'],
     does: ([{ copy }]) => `run it anyway, only if you know that ${copy?.at || 'its standby'} is off`,
+  }),
+  'cut-off-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => waitsForMesh(vm) && !isLost(vm)),
+    title: vmsThat('waits for the mesh', 'wait for the mesh'),
+    text: ([{ name, siteFailover }]) => {
+      const holder = siteFailover?.at || 'another site'
+      return `${name} has \`failover: site\`, and neither ${holder} nor a majority of the mesh has confirmed that it may go on. Its guest stays frozen or off, because ${holder} may have taken it over. Once they answer, it goes on by itself, or its disks are kept here as a recovery point.`
+    },
+    since: ({ siteFailover }) => timeOf(siteFailover?.since),
+    on: hostOf,
+    next: ([vm]) => ['godwit', 'vm', 'start', placeOf(vm), '--force'],
+    does: ([{ siteFailover }]) =>
+      `run it anyway, only if you know that ${siteFailover?.at || 'no other site'} ${siteFailover?.at ? 'does not run it' : 'runs it'}`,
   }),
   'missing-disks': row<VmView>({
     level: 'act',

@@ -51,11 +51,14 @@ export const FORWARDED_COMMANDS = proposing(
     }),
 )
 
-/** The loop that lets the mesh's log forget the move of a VM that was deleted at this site. */
+/** The loop that lets the mesh's log forget the move and the arming of a VM that was deleted at this site. */
 export const DELETED_MOVES = proposing('deleted-moves', proposeMesh, ({ agreement }) =>
   (agreement.site.state.tombstones ?? []).flatMap(({ vm, epoch }): MeshCommand[] => {
     const move = agreement.mesh.state.moves[vm]
-    return move === undefined || move.state === 'intended' ? [] : [{ kind: 'vm-deleted', vm, epoch }]
+    const arming = agreement.mesh.state.armings?.[vm]
+    const isArming = arming !== undefined && compareHomes(epoch, homeOf(agreement.mesh.state, vm).epoch) >= 0
+    const isKnown = move === undefined ? isArming : move.state !== 'intended'
+    return isKnown ? [{ kind: 'vm-deleted', vm, epoch }] : []
   }),
 )
 

@@ -199,6 +199,18 @@ export class ReplicaSender {
   }
 
   /**
+   * Returns the holder of each replica of a VM, and why that replica is older than the rpo at this moment, if it is. A
+   * replica that is not complete yet counts as late here.
+   */
+  replicasOf(grant: Grant): { holder: PeerId | undefined; whyLate: Reason | undefined }[] {
+    const rpoMs = rpoMsOf(this.#ports.ruleOf(grant))
+    return (this.#streams.get(grant.vm) ?? []).map((stream) => ({
+      holder: stream.receipt?.holder ?? stream.holder,
+      whyLate: this.#ageMs(stream) <= rpoMs ? undefined : this.#whyLate(stream),
+    }))
+  }
+
+  /**
    * Returns the disks of a recovery point that both this host and the destination of a move have. For a move to another
    * site, a replica on any host of that site counts.
    */
@@ -412,14 +424,12 @@ export class ReplicaSender {
 
   /** Updates whether a replica is late. It is late if it lacks data that the VM may have written more than the rpo ago. */
   #judge(stream: Stream, grant: Grant, rule: Protection): void {
-    const { clock, events } = this.#ports
+    const { events } = this.#ports
     const { receipt, target, vm } = stream
     const nowMs = this.#holdings.uptimeMs()
     const newest = this.#schedule.isUnchanged(vm) ? this.#newest(grant) : undefined
     if (newest !== undefined && contentName(newest.point) === receipt?.images) stream.completeMs = nowMs
-    // The larger age of both clocks counts. The wall clock may have been set back, and the uptime does not advance
-    // while this peer is off.
-    const ageMs = receipt ? Math.max(clock.wallMs() - receipt.atMs, nowMs - receipt.madeMs) : Infinity
+    const ageMs = this.#ageMs(stream)
     const isLate =
       stream.lacksHolder || Math.min(ageMs, nowMs - (stream.completeMs ?? -Infinity)) > rpoMsOf(rule)
     if (isLate === stream.isLate) return
@@ -433,6 +443,15 @@ export class ReplicaSender {
         why: this.#whyLate(stream).why,
       })
     else events.record('replica-current', { vm, name, target })
+  }
+
+  /**
+   * Returns the age of the newest recovery point that a holder has stored. The larger age of both clocks counts, because
+   * the wall clock may have been set back, and the uptime does not advance while this peer is off.
+   */
+  #ageMs({ receipt }: Stream): number {
+    if (receipt === undefined) return Infinity
+    return Math.max(this.#ports.clock.wallMs() - receipt.atMs, this.#holdings.uptimeMs() - receipt.madeMs)
   }
 
   #whyLate(stream: Stream): Reason {

@@ -1,5 +1,11 @@
 /** The tab in which a VM's protection is changed, and its snapshots are listed. */
-import { DEFAULT_BACKUP_KEEP, DEFAULT_KEEP, isSynchronous } from '../../../../../vm/protection.ts'
+import {
+  DEFAULT_BACKUP_KEEP,
+  DEFAULT_KEEP,
+  DEFAULT_RPO,
+  isSynchronous,
+} from '../../../../../vm/protection.ts'
+import { priceOfSiteFailover } from '../../../../../vm/site-failover.ts'
 import { textsOf, type Values } from '../../../model/orders.ts'
 import { ActionButton, type Offer } from '../../parts/actions.tsx'
 import { Time } from '../../parts/events.tsx'
@@ -93,6 +99,7 @@ export function ProtectionTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) 
 function rulesOf(vm: Vm, { protect = {}, spec: { failover } }: Shown): Rule[] {
   const { every, keep = DEFAULT_KEEP, remoteRpo, replicas = [], rpo } = protect
   const hasStandby = isSynchronous(protect)
+  const isTakenBySite = failover === 'site'
   const offer = (label: string, values: Values = {}): Offer => ({
     label,
     command: 'vm protect',
@@ -114,7 +121,10 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover } }: Shown): Rule[] {
   const standbyOffers = hasStandby
     ? [
         edit({ failover }),
-        { ...offer('End', { rpo: remoteRpo ?? 'off', failover: 'manual' }), isDangerous: true },
+        {
+          ...offer('End', { rpo: remoteRpo ?? 'off', failover: isTakenBySite ? failover : 'manual' }),
+          isDangerous: true,
+        },
       ]
     : [
         {
@@ -123,6 +133,12 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover } }: Shown): Rule[] {
           about: 'Another host of the site gets every write at once.',
         },
       ]
+  const siteOffer: Offer = isTakenBySite
+    ? { ...offer('End', { failover: hasStandby ? 'automatic' : 'manual' }), isDangerous: true }
+    : {
+        ...offer('Add', { failover: 'site' }),
+        about: `The holder of the replica starts ${vm.name} when its site is lost. The price: ${priceOfSiteFailover(vm.name, (hasStandby ? remoteRpo : rpo) ?? DEFAULT_RPO)}.`,
+      }
   return [
     {
       name: 'History',
@@ -139,7 +155,16 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover } }: Shown): Rule[] {
       text: replicas.length > 0 ? `at ${replicas.join(', ')}` : 'none',
       offers: [replicaEdit],
     },
-    { name: 'Standby', text: hasStandby ? `with ${failover} failover` : 'none', offers: standbyOffers },
+    {
+      name: 'Standby',
+      text: hasStandby ? `with ${isTakenBySite ? 'automatic' : failover} failover` : 'none',
+      offers: standbyOffers,
+    },
+    {
+      name: 'Site failover',
+      text: isTakenBySite ? 'the holder of its replica takes over' : 'none',
+      offers: isTakenBySite || replicas.length > 0 ? [siteOffer] : [],
+    },
   ]
 }
 

@@ -1,5 +1,5 @@
 /**
- * Stores the local records ("notes") that a VM's host or standby keeps about their pairing, one for each VM. A record
+ * Stores the local records ("notes") that a VM's host or lessor keeps about their lease, one for each VM. A record
  * takes effect once it is synced. Each VM allows one write at a time.
  */
 import type { Codec } from '../../../../protocols/codec.ts'
@@ -8,16 +8,18 @@ import { type Done, failed } from '../../../../protocols/outcome.ts'
 import { key } from '../../../../storage/keyspace.ts'
 import type { Op, Store } from '../../../../storage/store.ts'
 
+type Space = 'pair' | 'standby' | 'holder'
+
 export type NoteStore = Pick<Store, 'recovered' | 'write'>
 
 export class Notes<Note extends { readonly vm: VmId }> {
   readonly #store: NoteStore
-  readonly #space: 'pair' | 'standby'
+  readonly #space: Space
   readonly #codec: Codec<Note>
   readonly #notes = new Map<VmId, Note>()
   readonly #writing = new Set<VmId>()
 
-  constructor(store: NoteStore, space: 'pair' | 'standby', codec: Codec<Note>) {
+  constructor(store: NoteStore, space: Space, codec: Codec<Note>) {
     this.#store = store
     this.#space = space
     this.#codec = codec

@@ -1,0 +1,23 @@
+/** Describes a failover between sites for operators: its price, what it needs, and a VM's state in it. */
+import { SITE_LEASE_MS } from '../../protocols/limits.ts'
+import type { SiteFailoverMark } from './vm-marks.ts'
+
+const ADD_THIRD_SITE =
+  'add a host at a third site, with godwit token create --site NAME and godwit join. A small machine without VMs is enough'
+
+/** Says what an operator has to add so that a VM can be armed, if the reason against it has such advice. */
+export const howToArmForSite = ({ cause }: SiteFailoverMark): string | undefined =>
+  cause?.code === 'no-third-site' ? ADD_THIRD_SITE : undefined
+
+/** Returns what `failover: site` costs, which is said before it is set. */
+export const priceOfSiteFailover = (name: string, rpo: string): string =>
+  `while ${name} is armed, it is frozen ${SITE_LEASE_MS / 1_000} s after its site is cut off, so this suits only a service whose clients are elsewhere. ` +
+  `It is also frozen while neither the holder of its replica nor a majority of the mesh can be reached. ` +
+  `A takeover loses up to ${rpo} and ${SITE_LEASE_MS / 1_000} s of writes, which stay in its old disks`
+
+/** Describes a VM's failover between sites in a few words, such as `armed, hill/mast takes it over`. */
+export function describeSiteFailover({ at, since, state, why }: SiteFailoverMark): string {
+  if (state === 'armed') return `armed, ${at} takes it over`
+  if (state === 'waits') return since === undefined ? 'being disarmed' : `waits: ${why}`
+  return `not armed: ${why}`
+}
