@@ -14,6 +14,7 @@ import { recover } from './scenarios/recover.ts'
 import { restore } from './scenarios/restore.ts'
 import { ROLES } from './scenarios/roles.ts'
 import { scale } from './scenarios/scale.ts'
+import { siteFailover } from './scenarios/site-failover/scenario.ts'
 import { sleep } from './scenarios/sleep.ts'
 import { addresses } from './scenarios/addresses.ts'
 
@@ -22,6 +23,7 @@ export const SCENARIOS: readonly Scenario[] = [
   links,
   live,
   failover,
+  siteFailover,
   leases,
   leasesMonth,
   recover,

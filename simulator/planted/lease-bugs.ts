@@ -16,8 +16,11 @@ export const LEASE_BUGS: readonly Bug[] = [
     by: 'leases',
     rule: 'one owner',
     edits: {
-      'node/features/failover/pairing/leases.ts': [
-        [`$sent + LEASE_MS`, `this.#ports.clock.nowMs() + LEASE_MS`],
+      'node/features/failover/leases/leases.ts': [
+        [
+          `$sent + this.#ports.leaseMs, (outcome)`,
+          `this.#ports.clock.nowMs() + this.#ports.leaseMs, (outcome)`,
+        ],
       ],
     },
   },
@@ -45,12 +48,12 @@ export const LEASE_BUGS: readonly Bug[] = [
     by: 'leases',
     rule: 'one owner',
     edits: {
-      'node/features/failover/pairing/leases.ts': [
+      'node/features/failover/pairing/host.ts': [
         [
-          `const sentMs = clock.nowMs()`,
-          `const sentMs = clock.nowMs()
-          if (this.#ports.site.heardLeader() === this.#ports.self)
-            for (const { held, vm } of some) if (held.isFenced) this.#extend(vm, held, sentMs)`,
+          `ports.rpc.call(standby, 'pair.renew',`,
+          `ports.site.heardLeader() === ports.self && leases.every(({ vm }) => this.#leases.of(vm)?.isFenced)
+            ? done(ok({ confirmed: leases.map(({ vm }) => vm) }))
+            : ports.rpc.call(standby, 'pair.renew',`,
         ],
       ],
     },
@@ -100,6 +103,6 @@ export const LEASE_BUGS: readonly Bug[] = [
     what: "the standby's peer stops while VMs are armed, and the witness is cut off",
     by: 'leases-month',
     rule: 'no freeze',
-    edits: { 'node/features/failover/pairing/both-roles.ts': [[`[host, standby]`, `[host]`]] },
+    edits: { 'node/features/failover/roles.ts': [[`[host, standby,`, `[host,`]] },
   },
 ]

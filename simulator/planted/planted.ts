@@ -9,6 +9,7 @@ import { FLEET_BUGS } from './fleet-bugs.ts'
 import { LEASE_BUGS } from './lease-bugs.ts'
 import { PEER_BUGS } from './peer-bugs.ts'
 import { RAFT_BUGS } from './raft-bugs.ts'
+import { SITE_LEASE_BUGS } from './site-lease-bugs.ts'
 
 const chainScript = (name: string): string[] => [
   'chain',
@@ -31,6 +32,7 @@ export const SIMULATIONS = {
   live: ['live'],
   points: chainScript('points-expire-and-follow'),
   failover: ['failover'],
+  'site-failover': ['site-failover'],
   fleets: ['fleets'],
   leases: ['leases'],
   'leases-month': ['leases-month'],
@@ -51,7 +53,13 @@ export type Bug = {
   readonly edits: Readonly<Record<string, readonly (readonly [find: string, replace: string])[]>>
 }
 
-export const BUGS: readonly Bug[] = [...RAFT_BUGS, ...PEER_BUGS, ...LEASE_BUGS, ...FLEET_BUGS]
+export const BUGS: readonly Bug[] = [
+  ...RAFT_BUGS,
+  ...PEER_BUGS,
+  ...LEASE_BUGS,
+  ...SITE_LEASE_BUGS,
+  ...FLEET_BUGS,
+]
 
 /**
  * The source of a file with the bug in it.
