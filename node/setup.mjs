@@ -5,7 +5,7 @@
  *
  * With `--packages` it installs only npm packages, because type checks and simulations run without QEMU. `--long` adds
  * the tools that only drills and benchmarks need, and `--disks` the tools that `npm run faults -- disks` needs.
- * `--nfs` adds the tools for that command's option of the same name.
+ * `--nfs` adds the tools for that command's option of the same name, and `--models` the model checker Spin.
  *
  * It exits with 0, or with 2 and one line on stderr that says what to install.
  */
@@ -81,6 +81,13 @@ const TOOLS = [
     ? [
         ['linux.uml', 'user-mode-linux'],
         ['mmdebstrap', 'mmdebstrap'],
+      ]
+    : []),
+  ...(process.argv.includes('--models')
+    ? [
+        ['spin', 'spin'],
+        ['gcc', 'gcc'],
+        ['gencat', 'libc6-dev'],
       ]
     : []),
   ...(process.argv.includes('--disks')

@@ -43,7 +43,7 @@ const TABLE: Table = {
     'node/features/points/deltas',
     'node/features/{background-work,balance/loop,hosts/inventory,jobs/restarts,monitoring/absences,placement/sites}',
     'node/features/vms/{acknowledged-commands,arriving-vms,failing-start,lists,silent-hosts,work-completion}',
-    'node/features/{backups/drill,failover/lost-majority}',
+    'node/features/{backups/drill,failover/between-sites,failover/lost-majority}',
     'node/observation/alerts/{delivery,targets}',
     'node/observation/write-check',
     'node/toolkit/{namesakes,peer-names,resolver}',
@@ -54,7 +54,7 @@ const TABLE: Table = {
     'storage/{backup/hangs,backup/places,files/images,full-disk,hypercore/copies,seal}',
   ],
   long: [
-    '{drills,kvm,transfers,upgrade}/',
+    '{drills,kvm,models,transfers,upgrade}/',
     'docs/commands',
     // Real peers for what other files test with fewer processes.
     'e2e/{acknowledged,disk-full,first-release,images,join,replaced-alone,startup,unwritable-host}',
