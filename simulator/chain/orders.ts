@@ -34,6 +34,9 @@ const REFUSALS = new Set([2, 3, 8])
 const REFUSING_CODES =
   /^(HOST_ALIVE|HOST_SILENT|SITE_ALIVE|SITE_JUST_SILENT|TWIN_RUNS|VM_UNKNOWN|VOLUME_REFUSED|VOLUME_STRANDED|NAME_TAKEN)$/
 
+/** The time from the commit of an automatic takeover until the new site's log has the VM. */
+const TAKEOVER_MS = 10_000
+
 function mayHaveChanged({ method, outcome, params }: Exchange): boolean {
   if (!isMethod(method) || !OPERATIONS[method].changes || method === 'backup.open') return false
   if ((params as { dryRun?: boolean }).dryRun === true) return false
@@ -45,6 +48,9 @@ export class Orders {
   readonly #shops: Shops
   /** Every VM under every address (`site/name`) that it has had. */
   readonly #known = new Map<string, Vm>()
+  /** The VMs for which an operator has asked for `failover: site`, and the ids of their automatic takeovers. */
+  readonly #mayTakeOver = new Set<string>()
+  readonly #takeovers = new Set<string>()
   #seen: ReadonlyMap<string, Vm> | undefined
 
   constructor(shops: Shops) {
@@ -65,6 +71,7 @@ export class Orders {
       this.#shops.grants.add(`${order.rest[0]} ${order.flag('site')}`)
     this.all.push(order)
     this.#resolve(order)
+    if (order.flag('failover') === 'site') for (const vm of order.vms.keys()) this.#mayTakeOver.add(vm)
     return order
   }
 
@@ -80,6 +87,7 @@ export class Orders {
    * runs.
    */
   look(): void {
+    if (this.#mayTakeOver.size > 0) this.#noteTakeovers()
     const vms = this.#shops.vms()
     if (vms === this.#seen) return
     this.#seen = vms
@@ -105,6 +113,23 @@ export class Orders {
       ? this.all.filter(({ end }) => end !== 'refused')
       : this.about(vm)
     return orders.some(({ destroys }) => destroys?.test(what) === true)
+  }
+
+  /**
+   * Records each automatic takeover by another site as a recovery of that one VM. It forces nothing, so the VM may still
+   * not run twice.
+   */
+  #noteTakeovers(): void {
+    for (const at of this.#shops.up())
+      for (const { m, recovered, vm } of Object.values(at.node?.context.agreement.mesh.state.moves ?? {})) {
+        if (recovered?.lease === undefined || !this.#mayTakeOver.has(vm) || this.#takeovers.has(m)) continue
+        this.#takeovers.add(m)
+        const { nowMs } = this.#shops.world
+        const vms = new Map(this.formerVms().flatMap((each) => (each.id === vm ? [[vm, each] as const] : [])))
+        const meaning = { ...meaningOf(['site', 'recover']), about: [vm], forces: false }
+        const times = { typedMs: nowMs, endedMs: nowMs + TAKEOVER_MS, end: 'done' } as const
+        this.all.push({ ...meaning, ...times, text: `the takeover of ${recovered.was}`, at, vms })
+      }
   }
 
   #resolve({ about, at, command, vms }: Order): void {

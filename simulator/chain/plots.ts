@@ -33,7 +33,7 @@ export type Stage = {
 }
 
 type Act = (stage: Stage) => Promise<void>
-type Protection = 'none' | 'snapshot' | 'replica' | 'far-replica' | 'copy' | 'armed'
+type Protection = 'none' | 'snapshot' | 'replica' | 'far-replica' | 'copy' | 'armed' | 'site-armed'
 type Upset = { readonly after: readonly Protection[]; readonly act: Act; readonly mayBeStale?: true }
 
 /** The time by which Godwit considers a silent host lost. */
@@ -43,17 +43,21 @@ const OUTAGE_MS = 45_000
 const SETTLING_MS = 20_000
 const SNAPSHOT = 's0'
 
-export async function playPlot(stage: Stage): Promise<void> {
+/** @param losesSite Whether the VM fails over to the office, in place of an upset that the dice choose. */
+export async function playPlot(stage: Stage, losesSite: boolean): Promise<void> {
   const { dice, name, shops, strike, type, vm, wait } = stage
   const { isOfFleet } = vm()
   const [changeName, change] = dice.pick(Object.entries(isOfFleet ? UPDATES : CHANGES))
-  const [upsetName, upset] = dice.pick(Object.entries(isOfFleet ? IN_THE_SITE : UPSETS))
+  const upsets = losesSite ? LOSS_OF_SITE : UPSETS
+  const [upsetName, upset] = dice.pick(Object.entries(isOfFleet ? IN_THE_SITE : upsets))
   const protection = dice.pick(upset.after)
   shops.world.record(`plot on ${name}: ${protection}, ${changeName}, ${upsetName}`)
 
   const isInSync = (): boolean => {
     const state = vm().record.pair?.state
     if (protection === 'armed') return state === 'armed'
+    if (protection === 'site-armed')
+      return vm().host.node?.context.pairs.siteHost.markOf(vm().id)?.state === 'armed'
     return protection !== 'copy' || (state !== undefined && state !== 'behind')
   }
   if (protection !== 'none') await type(PROTECTIONS[protection](stage))
@@ -77,6 +81,7 @@ const PROTECTIONS: Readonly<Record<Exclude<Protection, 'none'>, (stage: Stage) =
   'far-replica': ({ name }) => `vm protect ${name} --replica ${OFFICE} --rpo 2m --failover manual`,
   copy: ({ name }) => `vm protect ${name} --rpo 0 --failover manual --detach`,
   armed: ({ name }) => `vm protect ${name} --rpo 0 --failover automatic --detach`,
+  'site-armed': ({ name }) => `vm protect ${name} --replica ${OFFICE} --rpo 30s --failover site --detach`,
 }
 
 const attach: Act = ({ fresh, name, type }) => type(`vm set ${name} --volume ${fresh('v')}`)
@@ -150,6 +155,19 @@ const IN_THE_SITE: Readonly<Record<string, Upset>> = {
     after: ['copy', 'copy', 'replica'],
     mayBeStale: true,
     act: lose(['power-cut'], ({ name }) => `vm failover ${name} --force --yes`),
+  },
+}
+
+const LOSS_OF_SITE: Readonly<Record<string, Upset>> = {
+  'takeover by another site, and return': {
+    after: ['site-armed'],
+    async act({ dice, shops, strike, type, vm, wait }) {
+      const { host, site } = vm()
+      const forMs = dice.pick([LOST_MS + 7_000, OUTAGE_MS + 15_000, OUTAGE_MS + 15_000])
+      strike(host, dice.pick(['blackout', 'line-down']), forMs)
+      await wait(forMs + SETTLING_MS)
+      await type(`site return ${site}`, shops.cluster.host(`${OFFICE}-1`))
+    },
   },
 }
 

@@ -147,7 +147,9 @@ export class Week {
         `vm create ${name} --site ${site} --image base --volume ${this.#supply.fresh('v')} ${dice.pick(['', '--tpm'])}`,
       )
     const vm = shops.vmAt(`${site}/${name}`)
-    if (vm !== undefined) await playPlot(this.#stageOf(vm))
+    // Only trusted sites fail over to each other.
+    const losesSite = !shops.areLimited && shops.world.random(`loss of ${site}`).chance(0.25)
+    if (vm !== undefined) await playPlot(this.#stageOf(vm), losesSite)
   }
 
   #stageOf(first: Vm): Stage {

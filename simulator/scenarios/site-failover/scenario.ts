@@ -122,10 +122,15 @@ function* bringHome(stage: Stage): Routine {
   // A side fault ends within this time, and the old site learns of a takeover.
   yield* sleep(25_000)
   for (const host of cluster.hosts) host.start()
-  yield* attempt(type(stage, hostOfVm(stage) ?? third, 'vm.protect', { name: VM, failover: 'site' }))
-  const host = yield* armedHost(stage)
+  const found = hostOfVm(stage) ?? third
+  yield* attempt(type(stage, found, 'vm.protect', { name: VM, failover: 'site' }))
+  // A recovery of the mesh may have lost the record of the VM's former home, and the operator then moves it by hand.
+  const isHomeLost =
+    found === stage.holder && found.node?.context.agreement.mesh.state.formerHomes === undefined
+  const host = isHomeLost ? found : yield* armedHost(stage)
   if (host !== stage.holder) return
-  yield* type(stage, host, 'site.return', { name: 'harbour' })
+  if (isHomeLost) yield* type(stage, host, 'vm.move', { name: VM, to: 'harbour' })
+  else yield* type(stage, host, 'site.return', { name: 'harbour' })
   const isHome = (): boolean => harbour.some(({ hypervisor }) => hypervisor.runningGuests().length > 0)
   if (!(yield* poll(ARM_MS, isHome, 250))) throw new Violation('armed again', `${VM} has not returned`)
   stage.moment('returned')
