@@ -13,7 +13,7 @@ import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { viewCopies } from '../images/copy-views.ts'
 import { chooseKeepers, keptPin, possibleKeepers, soundKeepers, whyUnable } from '../images/keepers.ts'
 import { searchImage } from '../images/search.ts'
-import { isComplete } from './own-copies.ts'
+import { isKeptWhole } from './own-copies.ts'
 import { needsRepair, recentRefusals, subjectOfPin } from './repair.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -35,7 +35,7 @@ export const COPY_COMMANDS = {
       })
     // A complete copy on this host is the first one, so that it is protected while the others are made.
     const self = config.identity.peer
-    const keepers = hosts.includes(self) && (yield* isComplete(context, found.image)) ? [self] : []
+    const keepers = hosts.includes(self) && (yield* isKeptWhole(context, found.image)) ? [self] : []
     yield* changeMesh(context, { kind: 'image-pin', ...terms, keepers }, dryRun)
     if (!dryRun) yield* tryToCatchUp(context, 'mesh')
     const pin = { keepers, damaged: [], ...agreement.mesh.state.pins?.[found.image], ...terms }

@@ -42,7 +42,7 @@ export const OWN_COPIES = {
     // The next request starts a new download, because the copy may be damaged by then.
     fetches.delete(image)
     if (!end.ok) refuse(end.failure)
-    return { isKept: yield* isComplete(context, image), doneBytes: pin.bytes }
+    return { isKept: yield* isKeptWhole(context, image), doneBytes: pin.bytes }
   },
 } satisfies Handlers
 
@@ -65,7 +65,7 @@ export const COPY_CHECKS: Loop<Context> = {
   retryMs: 60_000,
   *run(context, image) {
     const { config, ports } = context
-    if (yield* isComplete(context, image)) stateAt(context).checkedMs.set(image, ports.clock.nowMs())
+    if (yield* isKeptWhole(context, image)) stateAt(context).checkedMs.set(image, ports.clock.nowMs())
     else yield* proposeMesh(context, { kind: 'image-damaged', image, peer: config.identity.peer })
   },
 }
@@ -110,7 +110,7 @@ function startFetch(context: Context, { bytes, image, keepers, site }: MeshPin):
 }
 
 /** Returns whether this host has every chunk of the image, synced to its disk. */
-export function* isComplete({ retention }: Context, image: ImageId): Routine<boolean> {
+export function* isKeptWhole({ retention }: Context, image: ImageId): Routine<boolean> {
   const { held } = yield* retention.remoteCopies.answer([image])
   return held[0] === true
 }
