@@ -18,3 +18,8 @@ test('failover: seeds hold, and reach every moment', (t) => {
   // 47: two rival recoveries meet. 75: a folder is restored with a lease and a grant of an earlier epoch.
   seedsReachAll(t, { scenario: 'failover', peers: 3, seeds: 80, kept: [1, 75] })
 })
+
+test('site-failover: seeds hold, and reach every moment', (t) => {
+  // 1: a takeover from a late replica. 5: a recovery of the mesh has lost the takeover.
+  seedsReachAll(t, { scenario: 'site-failover', peers: 5, seeds: 150, kept: [1, 5] })
+})

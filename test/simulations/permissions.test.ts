@@ -278,6 +278,8 @@ const MESH_LIES: {
   'move-cancel': [{ m: ULID, vm: web, epoch, why: 'x', force: true }, true],
   'move-wish': [{ m: ULID, vm: web, wanted: 'stopped', kill: true, atMs: 0 }, false],
   'vm-withhold': [{ vm: web }, true],
+  'lease-arm': [{ vm: web, epoch, n: 1, holder: victim, generation: 0 }, true],
+  'lease-disarm': [{ vm: web, epoch, n: 1 }, true],
   'queue-add': [
     {
       id: ULID,
@@ -338,6 +340,7 @@ const SITE_LIES: {
   'vm-spec': [{ vm: web, name: 'web', spec }, false],
   'vm-delete': [{ vm: web }, false],
   'vm-withhold': [{ vm: web }, true],
+  'lease-set': [{ vm: web, epoch, n: 1, state: 'released', meshGeneration: 0, siteGeneration: 0 }, true],
   'disk-label': [{ vm: web, epoch, expected: '', renewal: '', revision: 1 }, true],
   'vm-release': [{ vm: web, devices: [] }, true],
   'queue-settle': [{ id: ULID }, true],

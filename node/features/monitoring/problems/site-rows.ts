@@ -51,7 +51,8 @@ export const SITE_ROWS = {
         : `${sites.length} sites are cut off: ${namesOf(sites)}`,
     text(sites, known) {
       const fleet = updateOf(known, sites)
-      if (fleet === undefined) return cutOffText(known, sites) + waysBack(known, sites)
+      if (fleet === undefined)
+        return cutOffText(known, sites) + armedIn(known, sites) + waysBack(known, sites)
       // No failover is advised, because the guests still run at that site and would then run twice.
       return `That began during an update of fleet ${fleet}, which may be the cause. Wait for its deadline: an update that fails is taken back.`
     },
@@ -239,4 +240,15 @@ function spareFor({ peers }: Known, sites: readonly SiteView[]): string {
   const [host, other] = peers.filter(({ site }) => sites.some(({ name }) => name === site))
   if (host === undefined || other !== undefined || host.vms === 0) return ''
   return ` For a spare host, type godwit token create --replaces ${placeOf(host)}.`
+}
+
+/** Names the VMs of silent sites that another site is about to take over, because an operator need not act for them. */
+function armedIn({ vms }: Known, sites: readonly SiteView[]): string {
+  const armed = vms.filter(
+    ({ site, siteFailover }) => siteFailover?.state === 'armed' && sites.some(({ name }) => name === site),
+  )
+  if (armed.length === 0) return ''
+  const holders = listed([...new Set(armed.map(({ siteFailover }) => siteFailover?.at ?? ''))])
+  const [verb, object] = armed.length === 1 ? ['is', 'it'] : ['are', 'them']
+  return ` ${namesOf(armed)} ${verb} armed, so ${holders} takes ${object} over if the mesh has its majority.`
 }

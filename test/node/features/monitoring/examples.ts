@@ -34,6 +34,9 @@ export const peer = (change: Partial<PeerView>): Known =>
 const copy = (state: NonNullable<VmView['copy']>['state'], why: string): Known =>
   known(vmWith({ copy: { state, why, at: 'heron', isAutomatic: true, since: '2026-11-21T11:00:00.000Z' } }))
 
+const siteFailover = (state: 'waits' | 'unarmed', why: string): Known =>
+  known(vmWith({ siteFailover: { state, why, at: 'hill/mast', since: '2026-11-21T11:00:00.000Z' } }))
+
 const GIB = 1024 ** 3
 const silent = { state: 'unreachable', outOfSightSince: '2026-11-21T11:00:00.000Z' } as const
 const group = { ...groupView, group: 'site/head-office' }
@@ -220,6 +223,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     },
   }),
   'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
+  'cut-off-vm': siteFailover('waits', 'it is armed, so hill/mast may have taken it over'),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
   'given-up-vm': known(
@@ -284,6 +288,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     }),
   ),
   'unarmed-vm': copy('in-sync', 'its site has no witness'),
+  'no-site-failover': siteFailover('unarmed', 'the transfer to hill takes too long'),
   'lagging-copy': copy('catching-up', 'its copy is catching up'),
   'lost-ingress': sharedPort([], [heron, quay]),
   'lost-entry-host': sharedPort([quay], [heron]),

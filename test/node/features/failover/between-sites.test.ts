@@ -1,0 +1,152 @@
+/** `failover: site` on simulated peers: when a VM is armed, what operators are told, and what a lease holds up. */
+import test from 'ava'
+import type { ProblemView } from '../../../../node/rpc/views.ts'
+import type { SiteFailoverMark } from '../../../../node/vm/vm-marks.ts'
+import { EARLY_STARTS } from '../../../../protocols/features.ts'
+import { specNamed } from '../../../../simulator/operators.ts'
+import { PairMesh } from './support.ts'
+
+const protect = { replicas: ['bb'], rpo: '30s' }
+
+class Sites extends PairMesh {
+  constructor(peers: readonly number[] = [1, 1, 1], ofAll: object = {}) {
+    super(peers.map((count, at) => ({ name: ['aa', 'bb', 'cc'][at] ?? '', peers: count, ...ofAll })))
+  }
+
+  try(name: string, more: object = {}, host = 'aa-1') {
+    const spec = { ...specNamed(name), protect, failover: 'site', ...more }
+    return this.typed<{ id: string }>('aa-1', 'vm.create', { spec, host })
+  }
+
+  add(name: string, more: object = {}, host = 'aa-1'): string {
+    const created = this.try(name, more, host)
+    if (!created.ok) throw new Error(JSON.stringify(created.failure))
+    return created.value.id
+  }
+
+  armed(name: string, more: object = {}): string {
+    const id = this.add(name, more)
+    this.untilMark(id, 'armed')
+    return id
+  }
+
+  mark(id: string, host = 'aa-1'): SiteFailoverMark | undefined {
+    return this.host(host).node?.context.pairs.siteHost.markOf(id)
+  }
+
+  untilMark(id: string, state: SiteFailoverMark['state'], host = 'aa-1'): void {
+    this.until(`the VM is ${state}`, () => this.mark(id, host)?.state === state, 90_000)
+  }
+
+  problem(at: string, kind: string): string {
+    const found = this.value<ProblemView[]>(at, 'problems', {}).find((each) => each.kind === kind)
+    return `${found?.title}. ${found?.text}`
+  }
+}
+
+test('a site that is cut off freezes its armed VMs and no others, and the holder starts them in order', (t) => {
+  const mesh = new Sites()
+  const till = mesh.add('till', { failover: 'manual' })
+  const db = mesh.armed('db')
+  const web = mesh.armed('web', { dependsOn: ['db'] })
+  mesh.run(5_000)
+  mesh.cluster.network.cutSite('aa')
+  const frozenMs = mesh.until('db is frozen', () => mesh.whereRuns(db).length === 0, 40_000)
+  t.true(frozenMs >= 24_000 && frozenMs <= 30_000, `${frozenMs}`)
+  mesh.run(3_000)
+  t.regex(mesh.problem('aa-1', 'cut-off-vm'), /neither bb\/bb-1 nor a majority of the mesh/)
+  t.regex(mesh.problem('bb-1', 'cut-off-site'), /db and web are armed, so bb\/bb-1 takes them over/)
+  t.like(mesh.typed('bb-1', 'vm.failover.plan', { name: 'aa/db' }), { failure: { code: 'FAILOVER_DUE' } })
+  mesh.until('web runs at the holder', () => mesh.whereRuns(web).join() === 'bb-1')
+  t.deepEqual([mesh.whereRuns(db), mesh.whereRuns(till)], [['bb-1'], ['aa-1']])
+  t.regex(mesh.problem('bb-1', 'recovered-site'), /aa has stopped renewing the lease: .* are frozen there/)
+
+  mesh.cluster.network.heal('aa')
+  mesh.untilMark(db, 'armed', 'bb-1')
+  t.is(mesh.mark(db, 'bb-1')?.at, 'aa/aa-1')
+  t.true(mesh.points('bb-1', 'db').some(({ cause, holders }) => cause === 'kept' && holders.includes('aa-1')))
+})
+
+test('a mesh that would lose its majority with the site arms nothing, and says what to add', (t) => {
+  const mesh = new Sites([2, 1])
+  const id = mesh.add('web')
+  mesh.run(45_000)
+  t.like(mesh.mark(id), { state: 'unarmed', why: 'the mesh has no majority without aa' })
+  t.regex(mesh.problem('aa-1', 'no-site-failover'), /Add a host at a third site/)
+  mesh.cluster.network.cutSite('aa')
+  t.true(mesh.longestStall(id, 45_000) < 500)
+})
+
+test('a rule without a replica at another trusted site is refused, and so is the end of that replica', (t) => {
+  const mesh = new Sites([2, 1, 1])
+  const whyOf = (outcome: { ok: boolean }): string => JSON.stringify(outcome)
+  t.regex(whyOf(mesh.try('web', { protect: {} })), /would have no replica at another site/)
+  t.regex(
+    whyOf(mesh.try('web', { protect: { replicas: ['aa-2'] } })),
+    /would have no replica at another site/,
+  )
+  t.throws(() => mesh.try('web', { policy: 'pinned' }), { message: /which policy pinned forbids/ })
+  mesh.add('web')
+  t.regex(whyOf(mesh.typed('aa-1', 'vm.protect', { name: 'web', reset: 'off' })), /--failover manual/)
+  mesh.value('aa-1', 'site.limit', { name: 'aa', dryRun: false, undo: false })
+  t.regex(whyOf(mesh.try('db')), /aa is a limited site/)
+})
+
+test('a mesh with an older peer refuses `failover: site`', (t) => {
+  const mesh = new Sites([1, 1, 1], { levelMax: EARLY_STARTS })
+  t.like(mesh.try('web'), { failure: { code: 'FEATURE_OFF' } })
+})
+
+test('a holder arms only the VMs that it has room for together, and disarms a VM whose room is gone', (t) => {
+  const mesh = new Sites([2, 1, 1], { memoryMiB: 1_024 })
+  const first = mesh.armed('first', { memoryMiB: 640 })
+  const second = mesh.add('second', { memoryMiB: 640 }, 'aa-2')
+  mesh.run(20_000)
+  t.regex(mesh.mark(second, 'aa-2')?.why ?? '', /^bb\/bb-1 could not start /)
+  t.is(mesh.mark(first)?.state, 'armed')
+  mesh.done('aa-1', 'vm.move', { name: 'second', to: 'bb-1' })
+  mesh.untilMark(first, 'unarmed')
+  mesh.run(20_000)
+  t.regex(mesh.mark(first)?.why ?? '', /^bb\/bb-1 could not start it: .*memory/)
+})
+
+test('a VM whose replica is late is disarmed, and runs on when its site is cut off', (t) => {
+  const mesh = new Sites()
+  const id = mesh.armed('web')
+  mesh.host('bb-1').fillDisk()
+  mesh.untilMark(id, 'unarmed')
+  mesh.cluster.network.cutSite('aa')
+  t.true(mesh.longestStall(id, 60_000) < 500)
+})
+
+test('a VM at a healthy site is frozen without the holder and the majority, until an operator forces it', (t) => {
+  const mesh = new Sites()
+  const id = mesh.armed('web')
+  for (const name of ['bb-1', 'cc-1']) mesh.host(name).cutPower()
+  mesh.until('web is frozen', () => mesh.whereRuns(id).length === 0, 31_000)
+  t.like(mesh.typed('aa-1', 'vm.start', { name: 'web' }), { failure: { code: 'VM_WAITS', isRemote: true } })
+  t.true(mesh.typed('aa-1', 'vm.start', { name: 'web', force: true }).ok)
+  mesh.reboot('aa-1')
+  mesh.until('web runs after a reboot', () => mesh.whereRuns(id).length === 1)
+})
+
+test('a stopped VM and a deleted VM are not taken over', (t) => {
+  const mesh = new Sites()
+  const ids = [mesh.armed('stopped'), mesh.armed('deleted')]
+  t.true(mesh.typed('aa-1', 'vm.stop', { name: 'stopped' }).ok)
+  t.true(mesh.typed('aa-1', 'vm.delete', { name: 'deleted' }).ok)
+  mesh.run(3_000)
+  t.deepEqual(Object.keys(mesh.context('bb-1').agreement.mesh.state.armings ?? {}), ids.slice(0, 1))
+  mesh.host('aa-1').cutPower()
+  mesh.run(60_000)
+  t.deepEqual(mesh.guests(), [])
+})
+
+test('with a standby too, the standby takes over a lost host, and the VM is armed for its site again', (t) => {
+  const mesh = new Sites([3, 1, 1])
+  const id = mesh.armed('web', { protect: { rpo: '0', replicas: ['aa-2', 'bb'], remoteRpo: '30s' } })
+  mesh.untilCopy('aa-1', id, 'armed')
+  mesh.host('aa-1').cutPower()
+  t.true(mesh.until('the standby runs it', () => mesh.whereRuns(id).join() === 'aa-2', 35_000) < 25_000)
+  mesh.untilMark(id, 'armed', 'aa-2')
+})
