@@ -110,7 +110,7 @@ export const SITE_LEASE_BUGS: readonly Bug[] = [
     id: 'S10',
     name: 'lease-lost-with-the-log',
     seenIn: 'restored clusters that take a missing lock for a free one',
-    what: 'a host takes the VM over in a restored log of the site, and starts it without ending the lease that this log has lost',
+    what: 'a host takes the VM over in a recovered log of the site, and starts it without ending the lease that this log has lost',
     ...RUNS_TWICE,
     edits: { 'node/state/site-commands/transitions.ts': [[`doubtLease($state, $vm)`, `{}`]] },
   },

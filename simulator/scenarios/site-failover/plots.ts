@@ -3,7 +3,7 @@
  * that its seed chooses. Random faults alone would seldom meet the few seconds in which such a rule matters.
  */
 import { attempt, poll, type Routine, sleep } from '../../../node/base/routine.ts'
-import { MESH_GROUP } from '../../../node/state/genesis.ts'
+import { MESH_GROUP, siteGroupOf } from '../../../node/state/genesis.ts'
 import { SITE_LEASE_MS, SITE_TAKE_MS } from '../../../protocols/limits.ts'
 import type { SimHost } from '../../host.ts'
 import { Violation } from '../../scenario.ts'
@@ -36,6 +36,9 @@ function loseDisarmings(stage: Stage, host: SimHost): void {
   delayProposals(stage, host, 'lease-disarm', Infinity)
   delayAnswers(stage, host, 'lease.waive', Infinity)
 }
+
+const setFailover = (stage: Stage, at: SimHost, failover: string): Routine<unknown> =>
+  attempt(type(stage, at, 'vm.protect', { name: VM, failover }))
 
 function* reboot(stage: Stage, host: SimHost): Routine {
   host.cutPower()
@@ -148,15 +151,14 @@ export const PLOTS: Readonly<Record<string, Plot>> = {
   },
   'arming delayed': {
     *run(stage, host) {
-      const set = (failover: string) => attempt(type(stage, host, 'vm.protect', { name: VM, failover }))
       const off = stage.hasStandby ? 'automatic' : 'manual'
-      yield* set(off)
+      yield* setFailover(stage, host, off)
       yield* sleep(3_000)
       delayProposals(stage, host, 'lease-arm', 15_000)
-      yield* set('site')
+      yield* setFailover(stage, host, 'site')
       yield* pause(stage, 7_000, 12_000)
       delayAnswers(stage, host, 'lease.waive', Infinity)
-      yield* set(off)
+      yield* setFailover(stage, host, off)
       yield* sleep(OUTLASTS_TAKE_MS)
     },
   },
@@ -187,19 +189,25 @@ export const PLOTS: Readonly<Record<string, Plot>> = {
       yield* sleep(OUTLASTS_TAKE_MS)
     },
   },
-  "site's log restored": {
+  "site's log recovered": {
     hasStandby: true,
     *run(stage, host) {
-      const [saved] = stage.cluster.hosts.flatMap(({ snapshots }) => [...snapshots.values()])
       const heir = stage.harbour.find(({ node }) => node?.context.pairs.copies.all().length === 1)
-      if (saved === undefined || heir === undefined) return
+      if (heir === undefined) return
+      // The standby misses a new lease in both logs, because it is off meanwhile.
+      yield* setFailover(stage, host, 'automatic')
+      yield* sleep(3_000)
+      heir.cutPower()
+      yield* sleep(5_000)
+      yield* setFailover(stage, host, 'site')
+      yield* pause(stage, 5_000, 20_000)
       cutSite(stage, 'harbour')
       // The other hosts stay off, so that the operator's takeover by force starts no second guest in the site.
       for (const each of stage.harbour) if (each !== heir) each.cutPower()
-      byHand(heir, (up) => heir.restoreGroup(saved, up))
+      byHand(heir, (up) => heir.recover(siteGroupOf({ siteName: 'harbour' }), up))
       yield* pause(stage, 5_000, 15_000)
       const { copies, standby } = heir.node?.context.pairs ?? {}
-      heir.peer?.life.run(() => standby?.takeByForce(copies?.all()[0]?.vm ?? host.terms.id, () => {}))
+      heir.peer?.life.run(() => standby?.takeByForce(copies?.all()[0]?.vm ?? '', () => {}))
       yield* sleep(OUTLASTS_TAKE_MS)
     },
   },

@@ -86,8 +86,6 @@ function* setUp(stage: Stage): Routine<SimHost> {
   const spec = { ...specNamed(VM), disks: [{ image: BASE_IMAGE.name }], failover: 'site', protect }
   const order = { spec, host: dice.pick(harbour).terms.name }
   while (!(yield* attempt(type(stage, first, 'vm.create', order))).ok) yield* sleep(1_000)
-  // This state of the site's log has the VM and its spec, but no lease yet.
-  yield* type(stage, first, 'raft.snapshot.save', { group: 'site', path: 'site.snap' })
   return yield* armedHost(stage)
 }
 
