@@ -1,13 +1,17 @@
 /** Describes a failover between sites for operators: its price, what it needs, and a VM's state in it. */
+import type { CauseCode } from '../../protocols/causes.ts'
 import { SITE_LEASE_MS } from '../../protocols/limits.ts'
 import type { SiteFailoverMark } from './vm-marks.ts'
 
-const ADD_THIRD_SITE =
-  'add a host at a third site, with godwit token create --site NAME and godwit join. A small machine without VMs is enough'
+const HOW_TO_ARM: Partial<Record<CauseCode, string>> = {
+  'no-third-site':
+    'add a host at a third site, with godwit token create --site NAME and godwit join. A small machine without VMs is enough',
+  'no-holder': 'send its replicas to another site, with godwit vm protect VM --replica SITE',
+}
 
 /** Says what an operator has to add so that a VM can be armed, if the reason against it has such advice. */
 export const howToArmForSite = ({ cause }: SiteFailoverMark): string | undefined =>
-  cause?.code === 'no-third-site' ? ADD_THIRD_SITE : undefined
+  cause && HOW_TO_ARM[cause.code]
 
 /** Returns what `failover: site` costs, which is said before it is set. */
 export const priceOfSiteFailover = (name: string, rpo: string): string =>

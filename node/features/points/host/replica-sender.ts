@@ -203,8 +203,9 @@ export class ReplicaSender {
    * replica that is not complete yet counts as late here.
    */
   replicasOf(grant: Grant): { holder: PeerId | undefined; whyLate: Reason | undefined }[] {
-    const rpoMs = rpoMsOf(this.#ports.ruleOf(grant))
-    return (this.#streams.get(grant.vm) ?? []).map((stream) => ({
+    const rule = this.#ports.ruleOf(grant)
+    const rpoMs = rpoMsOf(rule)
+    return this.#follow(grant.vm, rule.replicas ?? []).map((stream) => ({
       holder: stream.receipt?.holder ?? stream.holder,
       whyLate: this.#ageMs(stream) <= rpoMs ? undefined : this.#whyLate(stream),
     }))
