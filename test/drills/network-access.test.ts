@@ -2,12 +2,14 @@
 import { createInterface } from 'node:readline'
 import test, { type ExecutionContext } from 'ava'
 import type { NetworkDetail } from '../../node/rpc/operations/network-access.ts'
-import { itemOf, until } from '../e2e/support.ts'
+import type { VmView } from '../../node/rpc/views.ts'
+import { itemOf, killGuests, type Ran, until } from '../e2e/support.ts'
 import { openSites, type Sites } from '../lab/sites.ts'
 import { LONG, longSerial } from '../tier.ts'
 
 const TOWER = '11.0.1.10'
 const QUAY = '192.168.2.10'
+const MAST = '192.168.3.10'
 const OUTSIDER = 'internet/server'
 const NEIGHBOUR = 'harbour/client'
 const LAPTOP = 'hill/client'
@@ -143,4 +145,62 @@ longSerial('a host that is down is named', async (t) => {
   await sites.mesh.kill(sites.peer('mast'))
   await type(t, 'network check db db', 5, /fails at host mast/)
   await type(t, 'network rule remove shop 1', 0, /unreachable.*mast/)
+})
+
+longSerial('a port with two entry hosts outlasts one of them, and follows a recovered VM', async (t) => {
+  t.timeout(900_000)
+  // The earlier cases have killed mast's peer and stopped web.
+  if (sites.peer('mast').process === undefined) await sites.mesh.up(sites.peer('mast'))
+  await sites.godwit('tower', 'vm start web')
+  await sites.createGuest('mast', 'till', '--nic shop')
+  await sites.godwit('mast', 'vm protect till --replica town --rpo 15s')
+  const protectedAt = new Date().toISOString()
+  const PORTS = { web: 8_081, till: 8_082 }
+  for (const [vm, port] of Object.entries(PORTS))
+    await type(t, `network publish shop ${vm}:80 --port ${port} --host quay --host mast`)
+  // Each guest serves its own name. Each client reaches only the entry host of its LAN, so a reply must return there.
+  const answers = (client: string, host: string, vm: keyof typeof PORTS): Promise<unknown> => {
+    const get = String.raw`exec 3<>/dev/tcp/${host}/${PORTS[vm]}; printf "GET / HTTP/1.0\r\n\r\n" >&3; tail -1 <&3`
+    const fetched = async (): Promise<string> =>
+      (await sites.machine(client).sh(`timeout 3 bash -c '${get}'`)).out.trim()
+    return until(`${vm} to answer at ${host}`, async () => (await fetched()) === vm, 180_000)
+  }
+  for (const vm of ['web', 'till'] as const) {
+    await answers(NEIGHBOUR, QUAY, vm)
+    await answers(LAPTOP, MAST, vm)
+  }
+  const till = async (): Promise<VmView> =>
+    itemOf<{ vm: VmView }>(await sites.godwit('mast', 'vm show till --json')).vm
+  await until('a replica', async () => ((await till()).safeAt ?? '') > protectedAt, 180_000)
+  const address = await sites.addressOf('till')
+
+  // A host's router keeps forwarding without its peer, so the site's link is cut too.
+  await sites.lab.down('hill')
+  await sites.mesh.kill(sites.peer('mast'))
+  await killGuests(sites.peer('mast'))
+  t.false(await connects(LAPTOP, MAST, PORTS.web))
+  t.true(await connects(NEIGHBOUR, QUAY, PORTS.web))
+  await answers(NEIGHBOUR, QUAY, 'web')
+  const attempt = (line: string): Promise<Ran> =>
+    sites.mesh.godwit(sites.peer('quay'), line.split(' '), { limitMs: 400_000 })
+  await until(
+    'the warning',
+    async () => (await attempt('status --json')).out.includes('lost-entry-host'),
+    120_000,
+  )
+  const { out: status } = await attempt('status')
+  t.log(status)
+  t.regex(status, /still use port 808\d\/tcp of network shop at\s+harbour\/quay/)
+
+  // The recovery is refused until the site has been silent for long enough.
+  await until(
+    'the recovery',
+    async () => /till +ok/.test((await attempt('site recover hill --to town --force')).out),
+    300_000,
+  )
+  await answers(NEIGHBOUR, QUAY, 'till')
+  t.is(await sites.addressOf('till'), address)
+  for (const name of ['till', 'till.hill', 'till.town'])
+    t.is((await sites.inGuest('web', `timeout 10 wget -qO- ${name}.internal`)).out.trim(), 'till', name)
+  await type(t, 'network show shop', 0, /mast +[\d.]+ +unreachable/)
 })
