@@ -150,10 +150,8 @@ export function channelOnSocket(
     end()
   }
 
-  socket.once('end', () => {
-    if (!closed && reader.partial) blame('a frame cut short')
-    ended()
-  })
+  // The sender is not blamed for a frame that is cut short, because the socket of a peer that stops or crashes ends so.
+  socket.once('end', ended)
   socket.once('close', ended)
   socket.once('close', () => pace.close())
   if (socket.destroyed) setImmediate(end)

@@ -63,13 +63,18 @@ test('the unused tickets of a peer are bounded', (t) => {
   )
 })
 
-type End = { readonly sockets: BulkSockets; readonly accepted: Channel[]; admitted: boolean }
+type End = {
+  readonly sockets: BulkSockets
+  readonly shaper: Shaper
+  readonly accepted: Channel[]
+  admitted: boolean
+}
 
 async function openEnd(t: ExecutionContext): Promise<End> {
   const sockets = await BulkSockets.open([`/ip4/${HOST}/tcp/0`], () => {})
   t.teardown(() => sockets.close())
-  const end: End = { sockets, accepted: [], admitted: true }
   const shaper = new Shaper()
+  const end: End = { sockets, shaper, accepted: [], admitted: true }
   t.teardown(() => shaper.close())
   sockets.start({
     shaper,
@@ -267,3 +272,23 @@ test.serial(
     t.is(accepted.length, 3)
   },
 )
+
+test('a sender that stops in the middle of a frame is not blamed', async (t) => {
+  const near = await openEnd(t)
+  const far = await openEnd(t)
+  const channel = (await near.sockets.dial('far', HOST, ticketFrom(far))) as Channel
+  await until(() => far.accepted.length === 1, TIMEOUT_MS)
+  const [accepted] = far.accepted as [Channel]
+  let isClosed = false
+  accepted.onFrame(() => t.fail('the frame has arrived whole'))
+  accepted.onClose(() => (isClosed = true))
+  // The cap lets only the beginning of the frame out.
+  near.shaper.shape([
+    { name: 'slow', peers: new Set(['far']), upBytesPerS: 20_000, downBytesPerS: undefined },
+  ])
+  channel.send(new Uint8Array(1), new Uint8Array(200_000))
+  await until(() => accepted.arrivingBytes() > 0, TIMEOUT_MS)
+  await near.sockets.close()
+  await until(() => isClosed, TIMEOUT_MS)
+  t.true(accepted.arrivingBytes() > 0)
+})
