@@ -1,7 +1,9 @@
 /** Describes a failover between sites for operators: its price, what it needs, and a VM's state in it. */
 import type { CauseCode } from '../../protocols/causes.ts'
-import { SITE_LEASE_MS } from '../../protocols/limits.ts'
 import type { SiteFailoverMark } from './vm-marks.ts'
+
+/** The length of the lease. The console's page uses this file, and cannot import protocols/limits.ts. */
+const LEASE = '30 s'
 
 const HOW_TO_ARM: Partial<Record<CauseCode, string>> = {
   'no-third-site':
@@ -15,9 +17,9 @@ export const howToArmForSite = ({ cause }: SiteFailoverMark): string | undefined
 
 /** Returns what `failover: site` costs, which is said before it is set. */
 export const priceOfSiteFailover = (name: string, rpo: string): string =>
-  `while ${name} is armed, it is frozen ${SITE_LEASE_MS / 1_000} s after its site is cut off, so this suits only a service whose clients are elsewhere. ` +
+  `while ${name} is armed, it is frozen ${LEASE} after its site is cut off, so this suits only a service whose clients are elsewhere. ` +
   `It is also frozen while neither the holder of its replica nor a majority of the mesh can be reached. ` +
-  `A takeover loses up to ${rpo} and ${SITE_LEASE_MS / 1_000} s of writes, which stay in its old disks`
+  `A takeover loses up to ${rpo} and ${LEASE} of writes, which stay in its old disks`
 
 /** Describes a VM's failover between sites in a few words, such as `armed, hill/mast takes it over`. */
 export function describeSiteFailover({ at, since, state, why }: SiteFailoverMark): string {

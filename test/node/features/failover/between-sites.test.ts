@@ -1,8 +1,10 @@
 /** `failover: site` on simulated peers: when a VM is armed, what operators are told, and what a lease holds up. */
 import test from 'ava'
 import type { ProblemView } from '../../../../node/rpc/views.ts'
+import { priceOfSiteFailover } from '../../../../node/vm/site-failover.ts'
 import type { SiteFailoverMark } from '../../../../node/vm/vm-marks.ts'
 import { EARLY_STARTS } from '../../../../protocols/features.ts'
+import { SITE_LEASE_MS } from '../../../../protocols/limits.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { PairMesh } from './support.ts'
 
@@ -65,6 +67,13 @@ test('a site that is cut off freezes its armed VMs and no others, and the holder
   mesh.untilMark(db, 'armed', 'bb-1')
   t.is(mesh.mark(db, 'bb-1')?.at, 'aa/aa-1')
   t.true(mesh.points('bb-1', 'db').some(({ cause, holders }) => cause === 'kept' && holders.includes('aa-1')))
+})
+
+test('the stated price has the length of the lease', (t) => {
+  t.regex(
+    priceOfSiteFailover('web', '1m'),
+    new RegExp(`frozen ${SITE_LEASE_MS / 1_000} s after its site is cut off`),
+  )
 })
 
 test('a mesh that would lose its majority with the site arms nothing, and says what to add', (t) => {
