@@ -4,7 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { random } from '../../../simulator/random.ts'
 import type { Peer } from '../../e2e/support.ts'
 import { keepLogs } from '../kept-logs.ts'
-import { type GuestKind, type Role, Site } from './site.ts'
+import { type Role, Site } from './site.ts'
+import type { GuestKind } from './vm-lab.ts'
 
 type Step = (site: Site, peer: Peer, roles: Record<Role, Peer>) => Promise<unknown> | void
 type Kind = { readonly strike: Step; readonly repair: Step }

@@ -9,6 +9,11 @@ export type Said = { readonly isBoot: boolean; readonly count: number }
 /** What the lines of a serial log say. */
 export type Parser = (text: string) => Said[]
 
+/** A count, and the `performance.now()` at which it was read. */
+export type Tick = { readonly count: number; readonly atMs: number }
+/** One boot of the guest, with the counts that its host has printed from then until its next boot there. */
+export type Life = { readonly host: string; readonly boot: Tick; readonly ticks: Tick[] }
+
 const POLL_MS = 20
 
 export class Tally {
@@ -16,6 +21,8 @@ export class Tally {
   /** Of the newest count. */
   newest = { count: -1, host: '', atMs: 0 }
   lostWrites = 0
+  /** The oldest boot comes first. */
+  readonly lives: Life[] = []
   readonly #paths: ReadonlyMap<string, string>
   readonly #parse: Parser
   readonly #read = new Map<string, { inode: number; bytes: number }>()
@@ -61,6 +68,9 @@ export class Tally {
 
   #note(host: string, { count, isBoot }: Said): void {
     const { newest } = this
+    const tick = { count, atMs: performance.now() }
+    if (isBoot) this.lives.push({ host, boot: tick, ticks: [] })
+    else this.lives.findLast((life) => life.host === host)?.ticks.push(tick)
     if (isBoot) {
       this.#boot = { count, host }
       if (count >= newest.count) return
@@ -73,7 +83,7 @@ export class Tally {
         this.faults.push(`${host} counts ${count} while ${this.#boot.host} has the VM`)
     } else {
       if (count <= newest.count) this.faults.push(`${host} counts ${count} after ${newest.count}`)
-      const atMs = performance.now()
+      const { atMs } = tick
       if (newest.host !== '') this.#longestMs = Math.max(this.#longestMs, atMs - newest.atMs)
       this.newest = { count, host, atMs }
     }
