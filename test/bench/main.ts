@@ -54,6 +54,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: 'a peer with 10 TiB of backups, 290,000 points, 100 guests, 10,000 VMs in its mesh, and for an hour: longest turn, memory',
     load: async () => (await import('./scale.ts')).scale,
   },
+  'site-failover': {
+    what: 'a VM that another site takes over: time, double runs, lost writes, traffic of its lease; --case real, simulated or lease',
+    load: async () => (await import('./site-failover.ts')).siteFailover,
+  },
   'sim-speed': {
     what: 'the simulated Raft cores: virtual time per CPU time, seeds per hour',
     load: async () => (await import('./sim-speed.ts')).simSpeed,
