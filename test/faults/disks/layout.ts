@@ -35,16 +35,23 @@ export type HostPlan = {
 
 /** The VMs live at the harbour. The host on the hill is its witness, holds replicas, and has VMs as visitors. */
 export const SITES = { quay: 'harbour', heron: 'harbour', mast: 'hill' } as const
+/** With `--third-site` this host gives the mesh a majority without the harbour. */
+const THIRD_SITE = { buoy: 'vale' } as const
 
 /**
  * Every run without a NAS has all three file systems at the harbour, and all three kinds of store in the mesh. Nine seeds in a row give each store
  * each file system.
  */
-export function layoutOf(seed: number, checkoutOf: (host: string) => string, hasNas = false): HostPlan[] {
+export function layoutOf(
+  seed: number,
+  checkoutOf: (host: string) => string,
+  hasNas = false,
+  hasThirdSite = false,
+): HostPlan[] {
   const nth = <T>(items: readonly T[], index: number): T => items[index % items.length] as T
   // The kernel of a run with a NAS cannot shut Btrfs down, as a power cut has to.
   const local = FILE_SYSTEMS.filter((name) => !hasNas || name !== 'btrfs')
-  return Object.entries(SITES).map(([name, site], index) => ({
+  return Object.entries({ ...SITES, ...(hasThirdSite && THIRD_SITE) }).map(([name, site], index) => ({
     name,
     site,
     fileSystems: { default: nth(local, seed + index), bulk: hasNas ? 'ext4' : nth(local, seed + index + 1) },

@@ -14,7 +14,7 @@ import { type Run, runOnce } from './run.ts'
 import { STEPS } from './steps/all.ts'
 
 const USAGE = `npm run faults -- disks [--seed S] [--minutes N] [--steps N] [--thresholds lowered|shipped]
-    [--only STEPS] [--more STEPS] [--without STEPS] [--checkout [HOST=]FOLDER | --nfs]
+    [--only STEPS] [--more STEPS] [--without STEPS] [--checkout [HOST=]FOLDER | --nfs] [--third-site]
 npm run faults -- disks --ci
 hosts: ${Object.keys(SITES).join(', ')}
 steps, with commas between them: ${Object.keys(STEPS).join(', ')}
@@ -89,6 +89,7 @@ function parse(args: readonly string[]): Run | undefined {
     without: text(''),
     checkout: text(ROOT),
     nfs: { type: 'boolean', default: false } as const,
+    'third-site': { type: 'boolean', default: false } as const,
   }
   try {
     const { values } = parseArgs({ args: [...args], options })
@@ -97,7 +98,11 @@ function parse(args: readonly string[]): Run | undefined {
     const steps = Number(values.steps)
     // That step needs Btrfs, which a run with a NAS lacks.
     const without = [...namesIn(values.without), ...(values.nfs ? ['unreadable-sector'] : [])]
-    const deck = deckOf(namesIn(values.only), namesIn(values.more), without)
+    const only = namesIn(values.only)
+    const more = namesIn(values.more)
+    // A step that is asked for by name brings the third site that it needs.
+    const hasThirdSite = values['third-site'] || [...only, ...more].some(needsThirdSite)
+    const deck = deckOf(only, more, without).filter((name) => hasThirdSite || !needsThirdSite(name))
     const [, host, folder = ''] = /^(?:(\w+)=)?(.*)$/.exec(values.checkout) ?? []
     const areNumbers = Number.isInteger(seed) && seed >= 0 && minutes > 0 && steps >= 0
     const areKnown =
@@ -107,6 +112,7 @@ function parse(args: readonly string[]): Run | undefined {
       seed,
       (name) => (host === undefined || host === name ? resolve(folder) : ROOT),
       values.nfs,
+      hasThirdSite,
     )
     // A mesh that a newer peer has founded has turned on features that an older one lacks.
     hosts.sort((a, b) => Number(b.name === host) - Number(a.name === host))
@@ -115,6 +121,8 @@ function parse(args: readonly string[]): Run | undefined {
     return undefined
   }
 }
+
+const needsThirdSite = (name: string): boolean => STEPS[name]?.needsThirdSite === true
 
 function namesIn(list: string): string[] {
   const names = list.split(',').filter((name) => name !== '')

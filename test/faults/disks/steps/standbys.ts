@@ -74,6 +74,13 @@ export async function replicate(world: World, guest: Guest, holder: Host): Promi
   return sinceMs
 }
 
+async function untilArmedForSite(guest: Guest): Promise<void> {
+  await guest.until(
+    'to be armed for the loss of its site',
+    ({ siteFailover }) => siteFailover?.state === 'armed',
+  )
+}
+
 const someHolder = (world: World, guest: Guest): Host =>
   world.dice.pick([world.hill, world.partnerOf(guest.host)])
 
@@ -166,6 +173,28 @@ export const STANDBY_STEPS: Steps = {
       await world.hill.cutPower()
       await world.type(`site recover hill --to ${holder.name} --force --yes`, holder)
       await checkTakenOver(world, guest, holder, guest.history.between(sinceMs))
+      await unprotect(world, guest)
+    },
+  },
+  'site-takeover-automatic': {
+    needsThirdSite: true,
+    async run(world, guest) {
+      const { harbour, hill } = world
+      const sinceMs = await replicate(world, guest, hill)
+      await world.type(`vm protect ${guest.id} --failover site`, guest.host)
+      await perhapsInMerge(world, guest)
+      // The writes for a merge may make the replica late, which disarms the VM for a while.
+      await untilArmedForSite(guest)
+      await Promise.all(harbour.map((host) => host.cutPower()))
+      await checkTakenOver(world, guest, hill, guest.history.between(sinceMs))
+      await mergeUntil(world, guest, 'merged')
+      await untilArmedForSite(guest)
+      await busily(world, guest, () => world.type('site return harbour', hill))
+      await guest.until(
+        'to run at the harbour',
+        ({ site, state }) => site === 'harbour' && state === 'running',
+      )
+      await guest.check('after its return')
       await unprotect(world, guest)
     },
   },

@@ -14,6 +14,8 @@ export type Step = {
   readonly cards?: number
   /** What its guest is; a VM by default. */
   readonly takes?: 'container' | 'either'
+  /** Such a step is in the deck only with `--third-site`. */
+  readonly needsThirdSite?: true
   run(world: World, guest: Guest): Promise<void>
 }
 
