@@ -281,7 +281,7 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
   yield* catchUpIfDraining(context, named.ok ? named.value.host : undefined)
   refuseIf(whyNotNow(context, vm) ?? whyDamaged(context, vm, named.ok ? named.value.host : undefined))
   const target = targetOf(context, vm, params.to)
-  const bound = whyBound(agreement.site.state, vm)
+  const bound = whyBound(agreement.site.state, vm) ?? whyOfDrill(vm)
   if (target.site !== context.config.identity.site) refuseIf(bound)
   const { name, spec } = asArriving(vm, params)
   if (spec !== vm.spec && agreement.site.level < CHANGED_SPECS)
@@ -346,6 +346,12 @@ function* tryGuestChecks(context: Context, vm: SiteVm, params: Params<'vm.move'>
   if (index === -1) return
   const name = checks.map(nameOfCheck)[index]
   refuseMove(`the check ${name} fails on ${config.identity.peerName} already: ${results[index]}`)
+}
+
+/** A drill deletes its VM only at its own site. At another site, the VM would run on with nobody to delete it. */
+function whyOfDrill({ name, origin }: SiteVm): Failure | undefined {
+  if (origin?.isDrill !== true) return undefined
+  return { code: 'BUSY', vm: name, by: 'it belongs to a drill, which deletes it when it ends' }
 }
 
 function whyNotNow(
