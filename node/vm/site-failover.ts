@@ -19,7 +19,7 @@ export const howToArmForSite = ({ cause }: SiteFailoverMark): string | undefined
 export const priceOfSiteFailover = (name: string, rpo: string): string =>
   `while ${name} is armed, it is frozen ${LEASE} after its site is cut off, so this suits only a service whose clients are elsewhere. ` +
   `It is also frozen while neither the holder of its replica nor a majority of the mesh can be reached. ` +
-  `A takeover loses up to ${rpo} and ${LEASE} of writes, which stay in its old disks`
+  `A takeover loses the writes of up to its rpo (${rpo}) and ${LEASE} more, which stay in its old disks`
 
 /** Describes a VM's failover between sites in a few words, such as `armed, hill/mast takes it over`. */
 export function describeSiteFailover({ at, since, state, why }: SiteFailoverMark): string {

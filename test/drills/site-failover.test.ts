@@ -43,7 +43,10 @@ test.after.always(async (t) => {
 drill('the command states its price, and returns when the VM is armed', async (t) => {
   t.timeout(TEST_MS)
   const said = await typed(t, crane, 'vm protect web --replica hill --rpo 30s --failover site')
-  t.regex(said, /frozen 30 s after its site is cut off[^]*loses up to 30s and 30 s[^]*web is armed/)
+  t.regex(
+    said,
+    /frozen 30 s after its site is cut off[^]*up to its rpo \(30s\) and 30 s more[^]*web is armed/,
+  )
   t.is((await sites.view(crane))?.siteFailover?.state, 'armed')
   t.regex(await typed(t, crane, 'vm show web'), /armed, \S*mast takes it over/)
 })

@@ -51,6 +51,7 @@ const UNARMED_MS = 30_000
 
 const SOON = because('temporary', `it is armed after ${SITE_ARM_AFTER_MS / 1_000} s without a fault`)
 const OFF = because('other', 'its guest does not run')
+const MANUAL = because('other', 'it no longer has failover: site')
 
 /** What this process knows of one VM besides its records. */
 type Watched = {
@@ -213,8 +214,8 @@ export class SiteHost {
     const silentMs = lessor === undefined ? 0 : this.#leases.silentMs(vm)
     const runs = grant.wanted === 'running' && !grant.deleting && this.#ports.hasGuest(vm)
     const known = { lessor, silentMs, isStopping: this.#isStopping, replicas: this.#ports.replicasOf(grant) }
-    const isWanted = runs && specOf(grant).failover === 'site'
-    const choice = isWanted ? chooseHolder({ ...this.#ports.conditionsOf(vm), ...known }) : OFF
+    const whyOff = specOf(grant).failover === 'site' ? (runs ? undefined : OFF) : MANUAL
+    const choice = whyOff ?? chooseHolder({ ...this.#ports.conditionsOf(vm), ...known })
     const isCalm = calm.observe(typeof choice === 'string' ? choice : '', SITE_ARM_AFTER_MS) !== undefined
     if (typeof choice !== 'string' || lessor !== undefined) return choice
     if (refusal !== undefined && this.#ports.clock.nowMs() < refusal.untilMs) return refusal
@@ -325,7 +326,7 @@ export class SiteHost {
 }
 
 function stateOf(lease: SiteLease | undefined, sight: Sight, reason: Reason): SiteFailoverMark['state'] {
-  if (lease === undefined) return reason === OFF ? 'off' : 'unarmed'
+  if (lease === undefined) return reason === OFF || reason === MANUAL ? 'off' : 'unarmed'
   if (!isKept(lease, sight)) return 'waits'
   return isArmed(lease, sight) ? 'armed' : 'unarmed'
 }

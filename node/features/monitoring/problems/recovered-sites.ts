@@ -23,16 +23,16 @@ export function recoveredText(vms: readonly RecoveredVm[]): string {
     ({ lostMs, name }) => `${name} lacks about the last ${Math.max(1, Math.round(lostMs / 1_000))} s`,
   )
   const isAutomatic = vms.every((vm) => vm.isAutomatic)
-  const ifCutOff = isAutomatic
-    ? `If ${site} is only cut off, its guests are frozen there, and their disks have up to ${SITE_LEASE_MS / 1_000} s of writes more.`
-    : `If ${site} is only cut off, its guests run there too until it is back.`
+  // The losses count until the last renewal. A guest that was cut off has written on until its lease ended.
+  const more = isAutomatic ? `, and up to ${SITE_LEASE_MS / 1_000} s more unless ${site} lost power` : ''
+  const ifCutOff = `If ${site} is only cut off, its guests ${isAutomatic ? 'are frozen there' : 'run there too until it is back'}.`
   const old = vms.every(isBack)
     ? `${site} is back: it ends its guests, and keeps their disks as recovery points.`
     : ifCutOff
   const how = isAutomatic
     ? `${site} has stopped renewing the lease`
     : 'An operator has forced that, which is unsafe'
-  return `${how}: ${listed(losses)}. ${old} Nothing moves back by itself.`
+  return `${how}: ${listed(losses)}${more}. ${old} Nothing moves back by itself.`
 }
 
 /** Advises the way back once the old site answers. The VMs are that site's own data, even if it is limited. */

@@ -36,8 +36,8 @@ export const SITE_ROWS = {
     level: 'act',
     of: (known) => (isAlone(known) ? othersOf(known) : []),
     title: (_, { status }) => `Site ${status.site} is cut off from all others`,
-    text: (others, { status }) =>
-      `None of the ${others.length} other sites answers: most likely the line of ${status.site}. Its VMs run on, and other sites run theirs. If the host that they connect to has a new address, tell them with godwit peer address.`,
+    text: (others, { status, vms }) =>
+      `None of the ${others.length} other sites answers: most likely the line of ${status.site}. Its VMs run on${vms.some(({ siteFailover }) => siteFailover?.state === 'waits') ? ', except those that another site may take over' : ''}, and other sites run theirs. If the host that they connect to has a new address, tell them with godwit peer address.`,
     since: ({ outOfSightSince }) => timeOf(outOfSightSince),
     next: () => ['godwit', 'peer', 'list', '-o', 'wide'],
     does: () => 'see the addresses to try',

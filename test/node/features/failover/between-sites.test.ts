@@ -57,6 +57,7 @@ test('a site that is cut off freezes its armed VMs and no others, and the holder
   t.true(frozenMs >= 24_000 && frozenMs <= 30_000, `${frozenMs}`)
   mesh.run(3_000)
   t.regex(mesh.problem('aa-1', 'cut-off-vm'), /neither bb\/bb-1 nor a majority of the mesh/)
+  t.regex(mesh.problem('aa-1', 'own-line'), /Its VMs run on, except those that another site may take over/)
   t.regex(mesh.problem('bb-1', 'cut-off-site'), /db and web are armed, so bb\/bb-1 takes them over/)
   t.like(mesh.typed('bb-1', 'vm.failover.plan', { name: 'aa/db' }), { failure: { code: 'FAILOVER_DUE' } })
   mesh.until('web runs at the holder', () => mesh.whereRuns(web).join() === 'bb-1')
@@ -66,6 +67,7 @@ test('a site that is cut off freezes its armed VMs and no others, and the holder
   mesh.cluster.network.heal('aa')
   mesh.untilMark(db, 'armed', 'bb-1')
   t.is(mesh.mark(db, 'bb-1')?.at, 'aa/aa-1')
+  t.regex(mesh.problem('bb-1', 'recovered-site'), /and up to 30 s more unless aa lost power\. aa is back/)
   t.true(mesh.points('bb-1', 'db').some(({ cause, holders }) => cause === 'kept' && holders.includes('aa-1')))
 })
 
