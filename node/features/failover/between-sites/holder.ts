@@ -30,8 +30,8 @@ export class Holder {
   disarm(done: () => void): void {
     const { clock, mesh, self } = this.#ports
     this.#isStopping = true
-    const disarming = parallel(armedAt(mesh.state, self), (armed) => attempt(this.giveUp(armed)))
-    new Runner(clock).run(within(DISARM_STOP_MS, disarming), done)
+    const giveUp = (armed: Armed): Routine<unknown> => attempt(this.giveUp(armed))
+    new Runner(clock).run(within(DISARM_STOP_MS, parallel(armedAt(mesh.state, self), giveUp)), done)
   }
 
   /** Disarms a VM that this peer will not take. */
