@@ -68,7 +68,8 @@ const IDLE_PEER: Uses = {
     'what it has for networks, and the port without its adapter',
   'node/features/moves/host': 'resumes its moves at the start, and another peer may begin one at any time',
   'node/features/points/host': 'another peer may send a replica at any time',
-  'node/features/failover/{setup.ts,pairing}': 'the leases of guests must not wait for a module',
+  'node/features/failover/{setup.ts,roles.ts,pairing,between-sites,leases}':
+    'the leases of guests must not wait for a module',
   'node/features/early-starts/begin.ts': 'any VM of the host may have to start early',
   'node/features/images/{mesh-references.ts,store}': 'serves chunks, and keeps images from being pruned',
   'node/features/volumes/{host-volumes,shelf}.ts': 'any host may be handed the volumes of one that drains',
