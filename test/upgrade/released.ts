@@ -3,7 +3,7 @@
  * It is installed once, in a temporary folder of this user: Node strips no types below node_modules.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
+import { existsSync, globSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { tmpdir, userInfo } from 'node:os'
 import { join } from 'node:path'
 
@@ -36,6 +36,18 @@ export function released(commit: string): string {
   if (existsSync(folder)) rmSync(own, { recursive: true, force: true })
   else renameSync(own, folder)
   return folder
+}
+
+/** Builds that version's Debian package with its own scripts, unless an earlier test has. @returns The file. */
+export function debianPackageOf(commit: string): string {
+  const cwd = released(commit)
+  const built = (): string | undefined => globSync(join(cwd, 'dist/godwit_*_amd64.deb'))[0]
+  if (built() === undefined)
+    execFileSync(process.execPath, ['node/packaging/main.ts', '--quick', 'amd64'], {
+      cwd,
+      timeout: INSTALL_MS,
+    })
+  return built() as string
 }
 
 export const launcherOf = (commit: string): string => join(released(commit), 'node/godwit.js')

@@ -36,6 +36,9 @@ export type Host = {
 
 export const portsOf = (site: SiteName): number[] => Array.from({ length: SITES[site] }, (_, port) => port)
 
+export const versionOf = (packageFile: string): string =>
+  execFileSync('dpkg-deb', ['-f', packageFile, 'Version'], { encoding: 'utf8' }).trim()
+
 export class Hosts {
   readonly mesh = new Mesh()
   readonly lab: Lab
@@ -68,7 +71,7 @@ export class Hosts {
     // QEMU runs as another user.
     chmodSync(folder, 0o755)
     this.packageFile = packageFile ?? makeDebianPackage('x64', folder, ['-Znone'])
-    this.version = execFileSync('dpkg-deb', ['-f', this.packageFile, 'Version'], { encoding: 'utf8' }).trim()
+    this.version = versionOf(this.packageFile)
     createKey({ cwd: folder, env: {} }, this.key)
     for (const site of sites) for (const port of portsOf(site)) await this.add(site, port)
     await this.mesh.form(...this.all.map(({ peer }) => peer))

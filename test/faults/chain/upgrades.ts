@@ -44,16 +44,22 @@ export function untilUpgraded(chain: Chain): Promise<void> {
 
 /** @returns The version. */
 async function publish(chain: Chain, kind: 'exits' | 'good'): Promise<string> {
-  const { key, mesh, packageFile } = chain.hosts
-  const release = `godwit-${++chain.releases}`
+  const { mesh, packageFile } = chain.hosts
   const file = join(mesh.folder, 'next.deb')
-  const version = await writeRelease(packageFile, file, kind, chain.releases)
+  const version = await writeRelease(packageFile, file, kind, chain.releases + 1)
+  await rollOut(chain, file, DEADLINES[kind])
+  return version
+}
+
+/** Imports a Debian package at the office, and applies a fleet that installs it on all hosts, the pilot's first. */
+export async function rollOut(chain: Chain, file: string, deadline = DEADLINES.good): Promise<void> {
+  const { key, mesh } = chain.hosts
+  const release = `godwit-${++chain.releases}`
   await chain.type(`image import ${release} ${file}`)
-  const update = { waves: ['ring = pilot', '100%'], deadline: DEADLINES[kind], bake: '5s' }
+  const update = { waves: ['ring = pilot', '100%'], deadline, bake: '5s' }
   const document = { fleet: 'hosts', sites: 'hosts.csv', host: { release }, update }
   const rows = Object.keys(SITES).map((site) => `${site},${site === PILOT ? 'pilot' : 'rest'}\n`)
   writeFileSync(join(mesh.folder, 'hosts.csv'), `name,ring\n${rows.join('')}`)
   writeFileSync(join(mesh.folder, 'hosts.yaml'), JSON.stringify(document))
   await chain.type(`apply -f ${join(mesh.folder, 'hosts.yaml')} --sign-with ${key}`)
-  return version
 }
