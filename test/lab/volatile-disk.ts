@@ -7,8 +7,19 @@ import { mkdirSync } from 'node:fs'
 import { onExit } from './lab.ts'
 import { run } from './namespaces.ts'
 
-/** EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. */
-export const SHUT_DOWN = `open(my $d, "<", shift) or die $!; my $f = pack("L", 2); ioctl($d, 0x8004587d, $f) or die $!`
+/**
+ * A Perl script that sends EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH to the file system that is mounted at its argument. The
+ * ioctl stops whichever file system holds the folder, which is that of the machine itself while nothing is mounted there. So the script
+ * refuses a folder that is on the same device as its parent.
+ */
+export const SHUT_DOWN = [
+  'my $path = shift',
+  'open(my $folder, "<", $path) or die $!',
+  'my @parent = stat("$path/..") or die $!',
+  '(stat $folder)[0] != $parent[0] or die "nothing is mounted at $path\\n"',
+  'my $flags = pack("L", 2)',
+  'ioctl($folder, 0x8004587d, $flags) or die $!',
+].join('; ')
 /** To copy some gigabytes. */
 const COPY_MS = 300_000
 
