@@ -1,5 +1,5 @@
 /** What is kept of a mesh after a failure, since closing it deletes its folder. */
-import { cpSync, mkdtempSync } from 'node:fs'
+import { cpSync, mkdtempSync, readdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Mesh } from '../e2e/support.ts'
@@ -11,6 +11,12 @@ export function keepLogs(mesh: Mesh): string {
     !/chunks|manifests|store|raft|disks|\/system\b|\.(sock|systemd|raw|deb|partial)$/.test(
       path.slice(mesh.folder.length),
     )
-  cpSync(mesh.folder, folder, { recursive: true, filter: isSmall })
+  for (const name of readdirSync(mesh.folder))
+    try {
+      cpSync(join(mesh.folder, name), join(folder, name), { recursive: true, filter: isSmall })
+    } catch (error) {
+      // A host's disk may be what has failed. The other logs, and the caller's report of the failure, are still needed.
+      process.stderr.write(`${name} could not be kept: ${String(error)}\n`)
+    }
   return folder
 }

@@ -53,6 +53,9 @@ export class Drive {
       `${KINDS[this.fileSystem].make} ${this.#image}`,
     )
     await this.mount()
+    // A new Btrfs has 8 MiB for its metadata. If it fills up with so little, it turns read-only for good, even after room was made.
+    // Moving the metadata gives it a tenth of the disk.
+    if (this.fileSystem === 'btrfs') await shell(`btrfs balance start -m ${this.folder}`)
   }
 
   async mount(): Promise<void> {
