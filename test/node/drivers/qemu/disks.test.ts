@@ -224,10 +224,14 @@ function openFilesOf(pid: string | number): string[] {
   }
 }
 
-/** The processes that write bases in the folder. */
+/**
+ * The processes that write bases in the folder. Only the children of this process are looked at. The tests poll this in the event loop
+ * that starts the writers, and a look at every process of a busy machine would leave that loop a few turns a second.
+ */
 const writersIn = (folder: string): number[] =>
-  readdirSync('/proc')
-    .filter((pid) => /^\d+$/.test(pid) && openFilesOf(pid).some((path) => path.startsWith(folder)))
+  readFileSync(`/proc/self/task/${process.pid}/children`, 'latin1')
+    .split(' ')
+    .filter((pid) => openFilesOf(pid).some((path) => path.startsWith(folder)))
     .filter((pid) => readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes('base-process'))
     .map(Number)
 
@@ -243,6 +247,8 @@ test('a guest starts before its base is written, and survives the process that w
     const [disk] = await prepareOn(disks, vm, image)
     const writers = writersIn(bases)
     for (const each of writers) process.kill(each, 'SIGKILL')
+    // A rename that has begun is finished in spite of the signal.
+    await realUntil(() => writers.every((pid) => openFilesOf(pid).length === 0), 10_000)
     const { socket = '', base = '' } = disk?.served ?? {}
     return { disks, disk, bases, socket, base, writers, isLate: existsSync(base) }
   }
