@@ -10,6 +10,7 @@ import type { CapturedDisk } from '../../../../node/drivers/disks.ts'
 import type { Machine } from '../../../../node/drivers/guests.ts'
 import { captureDisks } from '../../../../node/drivers/qemu/disks/captures/disk-captures.ts'
 import { openDisks, type QemuDisks } from '../../../../node/drivers/qemu/disks/disks.ts'
+import { launchBase } from '../../../../node/drivers/qemu/disks/files/base-launch.ts'
 import { diskPath } from '../../../../node/drivers/qemu/disks/files/overlays.ts'
 import { mergeSizesOf } from '../../../../node/drivers/qemu/disks/merging/policy.ts'
 import { installedFirmware } from '../../../../node/drivers/qemu/firmware.ts'
@@ -344,6 +345,25 @@ test('a base is written although garbage collection deletes a segment after its 
   const base = join(bases, `${manifest.image}.raw`)
   await realUntil(() => existsSync(base), 20_000)
   execFileSync('qemu-img', ['compare', '-f', 'raw', '-F', 'raw', base, path])
+})
+
+// A cancelled move ends the process that its destination has started early.
+test('a writer that is killed before it has read its orders does not end the peer', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  const manifest = await importGuest(folder, stores, 8 * MIB, 4 * MIB)
+  const path = join(folder, 'base.raw')
+  const files = { path, partial: `${path}.writing`, socket: join(folder, 'base.sock') }
+  const { chunks } = stores
+  const lookUp = chunks.places.bind(chunks)
+  const lookedUp = Promise.withResolvers<void>()
+  chunks.places = (ids) => lookUp(ids).finally(lookedUp.resolve)
+  const writer = await launchBase(manifest, chunks, { ...files, isAhead: true, isServed: async () => false })
+  await lookedUp.promise
+  // This is time to send the places, and too little for Node to start.
+  await sleep(10)
+  writer.kill()
+  await t.throwsAsync(writer.started(), { message: /a process ended/ })
 })
 
 test('a capture ends when its store hangs or the reserve of the file system is reached, and frees the disk for the next one', async (t) => {

@@ -79,7 +79,9 @@ export async function launchBase(
     env: { ...process.env, ...compiledCode() },
   })
   const [input, misses, errors, ahead] = child.stdio as unknown as Pipes
-  for (const each of [child, input, misses, errors, ahead]) each?.unref()
+  child.unref()
+  // A process that ends with unread input resets its pipes, also after all was written. It reports its own failure.
+  for (const pipe of [input, misses, errors, ahead]) pipe?.on('error', () => {}).unref()
   let failure: Failure | undefined
   let message = ''
   child.on('error', (error) => (failure = failureOf(error)))
@@ -96,7 +98,7 @@ export async function launchBase(
       // Pipe errors are ignored, because a process that has ended reports its own failure.
       if (error instanceof GodwitError) failure ??= error.failure
     })
-  input.on('error', () => {}).write(`${JSON.stringify(order)}\n`)
+  input.write(`${JSON.stringify(order)}\n`)
   if (ahead !== null) void tell(placesOf(manifest, chunks, 'present'), ahead)
   const kill = (): void => void child.kill('SIGKILL')
   const check = (): void => {
