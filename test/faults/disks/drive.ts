@@ -16,6 +16,17 @@ const KINDS: Readonly<Record<FileSystem, { readonly make: string; readonly optio
   xfs: { make: 'mkfs.xfs -q', options: 'loop,nouuid' },
   btrfs: { make: 'mkfs.btrfs -q -m single', options: 'loop' },
 }
+/**
+ * A Perl script that limits a loop device to its first 4 KiB, so that all further reads and writes of its file system fail. It changes
+ * `lo_sizelimit` between LOOP_GET_STATUS64 and LOOP_SET_STATUS64.
+ */
+const SHRINK_LOOP = [
+  'open(my $device, "<", shift) or die $!',
+  'my $status = chr(0) x 232',
+  'ioctl($device, 0x4c05, $status) or die $!',
+  'substr($status, 32, 8) = pack("Q", 4096)',
+  'ioctl($device, 0x4c04, $status) or die $!',
+].join('; ')
 /** To copy a gigabyte on a slow machine. */
 const COMMAND_MS = 300_000
 const BLOCK_BYTES = 4096
@@ -70,9 +81,15 @@ export class Drive {
     )
   }
 
-  /** Stops the file system without flushing its journal or its page cache. All three know the same ioctl. */
+  /** Stops the file system without flushing its journal or its page cache. */
   async losePower(): Promise<void> {
-    await shell(`perl -e '${SHUT_DOWN}' ${this.folder}`)
+    try {
+      await shell(`LC_ALL=C perl -e '${SHUT_DOWN}' ${this.folder}`)
+    } catch (error) {
+      // The Btrfs of Linux 6.18 and earlier lacks that ioctl, so its device is taken away from under it.
+      if (!String(error).includes('Inappropriate ioctl')) throw error
+      await shell(`perl -e '${SHRINK_LOOP}' $(findmnt -no SOURCE --mountpoint ${this.folder})`)
+    }
   }
 
   /** Mounts what has reached the disk. If another mount namespace keeps the dead file system, it comes back from a copy of its image. */
