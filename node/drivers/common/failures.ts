@@ -10,6 +10,12 @@ export const WHY_CHARS_MAX = 300
 export const qemuFailure = (vm: string, why: string, cause?: Cause): GodwitError =>
   new GodwitError({ code: 'HYPERVISOR', vm, why: shortened(why, WHY_CHARS_MAX), ...(cause && { cause }) })
 
+/** Returns an error's message behind the name of its guest. That of a `qemuFailure` has the name already. */
+export function aboutGuest(vm: string, error: unknown): string {
+  const { message } = error as Error
+  return message.startsWith(`${vm}: `) ? message : `${vm}: ${message}`
+}
+
 export const wrongState = (vm: string, state: string, wanted: string): GodwitError =>
   new GodwitError({ code: 'ILLEGAL_STATE', vm, state, wanted })
 

@@ -35,7 +35,7 @@ import {
 import type { Taps } from '../network/taps.ts'
 import { removeGroup } from '../common/control-group.ts'
 import { withReachableBits } from './engine.ts'
-import { qemuFailure, wrongState } from '../common/failures.ts'
+import { aboutGuest, qemuFailure, wrongState } from '../common/failures.ts'
 import type { RunningGuest } from './disks/captures/frozen-disks.ts'
 import { watchTpm } from './firmware-files.ts'
 import { Guest } from './guest.ts'
@@ -236,7 +236,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
       await guest.ended
       return this.#reportExit(folder, record)
     }
-    await guest.release().catch((error: unknown) => this.#note(`${record.name}: ${(error as Error).message}`))
+    await guest.release().catch((error: unknown) => this.#note(aboutGuest(record.name, error)))
     await guest.process.learnEngine()
     await this.devices.follow(guest)
     this.#watch(guest)
@@ -468,7 +468,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
       // The machine record is read at the time of the exit, because a guest's ownership epoch rises when it is resumed
       // after a move.
       await this.#reportExit(guest.folder, guest.record).catch((error: unknown) =>
-        this.#note(`${name}: ${(error as Error).message}`),
+        this.#note(aboutGuest(name, error)),
       )
       this.#running.delete(vm)
     })
