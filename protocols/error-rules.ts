@@ -292,6 +292,13 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.vm} is not armed: ${f.why}. Its rule stays, and it is armed as soon as that is mended`,
     next: (f) => f.next,
   },
+  STILL_ARMED: {
+    retry: true,
+    exit: 4,
+    say: (f) =>
+      `${f.vm} is still armed, because neither ${f.holder} nor a majority of the mesh has confirmed the change. If ${f.holder} takes it over first, it runs there without that change`,
+    next: (f) => `godwit vm show ${f.vm}, once the other sites can be reached again`,
+  },
   HOST_SILENT: {
     retry: true,
     exit: 4,

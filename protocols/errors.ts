@@ -53,6 +53,7 @@ export type Failure =
   | { code: 'HOST_ALIVE'; vm: string; host: string }
   | { code: 'NO_COPY'; vm: string; why: string }
   | { code: 'NOT_ARMED'; vm: string; why: string; next: string }
+  | { code: 'STILL_ARMED'; vm: string; holder: string }
   | { code: 'HOST_SILENT'; vm: string; host: string; afterMs: number; retryAfterMs: number }
   | { code: 'FAILOVER_DUE'; vm: string; standby: string; isRemote?: boolean }
   | { code: 'VM_WAITS'; vm: string; standby: string; isRemote?: boolean }

@@ -1,6 +1,6 @@
 /** The form of a command. Parsing, help, completion and docs/reference/cli.md are made from it. */
 import type { Noun } from '../endpoints/control/names-file.ts'
-import type { KindOf, Method } from '../rpc/operations.ts'
+import type { Answer, KindOf, Method } from '../rpc/operations.ts'
 import { FORMATS, type Values, type Words } from './invocation.ts'
 import type { Session } from './session.ts'
 
@@ -94,6 +94,8 @@ type Question = {
     readonly params?: (words: Words, values: Values) => object
     /** Returns a command to suggest if the answer takes long. */
     readonly ifSlow?: (words: Words, values: Values) => string | undefined
+    /** Runs before the answer is printed, to warn of what the command has not achieved. */
+    readonly check?: (session: Session, answer: Answer<M>) => Promise<void>
     /**
      * Set if the peer answers only once a state is reached. The request may be repeated until then
      * (waits/long-request.ts).

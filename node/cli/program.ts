@@ -166,7 +166,9 @@ async function carryOut(session: Session, command: Command): Promise<number> {
   const answer = question.waits
     ? askUntilTimeout(session, { method, params, ifSlow })
     : session.ask(method, params, session.timeoutMs, ifSlow)
-  await session.show(kind, await answer)
+  const answered = await answer
+  await question.check?.(session, answered.value as never)
+  await session.show(kind, answered)
   return 0
 }
 

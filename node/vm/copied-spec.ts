@@ -7,7 +7,8 @@ import { withOwnVolumes } from './volume-disks.ts'
 /**
  * Returns the spec of a clone. A clone loses what only one VM can have: the devices, UUID, MAC and IP addresses,
  * forwarded ports, and the meta data with the instance id. So cloud-init sets it up as a new machine. A clone provides
- * no service, because clients would get its old data.
+ * no service, because clients would get its old data. It is not taken over by another site, because that has a price
+ * which nobody has accepted for it.
  *
  * The clone's name is appended to the names of its volumes. An isolated clone keeps much less (isolated-spec.ts).
  */
@@ -31,6 +32,7 @@ export function copiedSpec(original: VmSpec, name: string, isIsolated: boolean):
     nics,
     ...(checks.length > 0 && { health: { ...health, checks } }),
     dependsOn: [],
+    ...(spec.failover === 'site' && { failover: 'manual' }),
     ...(protect && { protect }),
     ...(cloudInit && { cloudInit: { userData: cloudInit.userData } }),
   }

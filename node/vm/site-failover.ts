@@ -24,6 +24,9 @@ export const priceOfSiteFailover = (name: string, rpo: string): string =>
 /** Describes a VM's failover between sites in a few words, such as `armed, hill/mast takes it over`. */
 export function describeSiteFailover({ at, since, state, why }: SiteFailoverMark): string {
   if (state === 'armed') return `armed, ${at} takes it over`
-  if (state === 'waits') return since === undefined ? 'being disarmed' : `waits: ${why}`
+  if (state === 'waits')
+    return since === undefined
+      ? `still armed, until ${at || 'its holder'} or the mesh answers`
+      : `waits: ${why}`
   return `not armed: ${why}`
 }

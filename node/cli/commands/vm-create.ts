@@ -6,7 +6,7 @@ import type { NewSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { agreed, asksOperator, DRY_RUN, YES } from '../input/confirmation.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
-import { untilArmedForSite } from '../waits/site-failover.ts'
+import { untilSiteFailoverApplies } from '../waits/site-failover.ts'
 import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import { enqueueCreation, QUEUE_FLAGS } from '../queue.ts'
@@ -235,7 +235,7 @@ export async function create(
   }
   const { failover, protect } = spec as Partial<NewSpec>
   if (!dryRun && (failover === 'automatic' || isSynchronous(protect ?? {}))) await untilCopied(session, id)
-  if (!dryRun && failover === 'site') await untilArmedForSite(session, id)
+  if (!dryRun && failover === 'site') await untilSiteFailoverApplies(session, id)
   await session.show('vm-placement', answered)
   return 0
 }

@@ -1,7 +1,7 @@
 /** Commands that change a VM's spec. */
 import type { Command } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
-import { untilArmedForSite } from '../waits/site-failover.ts'
+import { untilSiteFailoverApplies } from '../waits/site-failover.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
@@ -223,7 +223,7 @@ export async function sendChanges(
     )
   if (!dryRun && (session.text('failover') !== undefined || atOnce.includes('failover'))) {
     await untilCopied(session, answered.value.id)
-    await untilArmedForSite(session, answered.value.id)
+    await untilSiteFailoverApplies(session, answered.value.id)
   }
   await session.show('vm-changed', answered)
   return 0

@@ -61,6 +61,11 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     kind: 'vm',
     params: ({ vm }, { kill }) => ({ name: vm, kill: kill === true }),
     ifSlow: adviseKill('stop'),
+    async check(session, vm) {
+      if (vm.siteFailover === undefined) return
+      const { warnIfStillArmed } = await import('../waits/site-failover.ts')
+      await warnIfStillArmed(session, vm)
+    },
   },
   {
     name: 'vm restart',

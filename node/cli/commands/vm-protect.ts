@@ -11,7 +11,7 @@ import { withImpliedKeys } from '../../vm/rule-changes.ts'
 import type { Protection } from '../../vm/spec-protection.ts'
 import type { Command, OptionRow } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
-import { untilArmedForSite } from '../waits/site-failover.ts'
+import { untilSiteFailoverApplies } from '../waits/site-failover.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { changeRule } from '../spec-change.ts'
@@ -143,7 +143,7 @@ async function protectVm(session: Session): Promise<number> {
   const isCopyAsked = (changes['rpo'] ?? changes['replicas'] ?? failover) !== undefined
   if (isSynchronous(rule) && (isCopyAsked || !isSynchronous(before.protect ?? {})))
     await untilCopied(session, vm.id, await hostsNamed(session, vm.site))
-  if (isCopyAsked) await untilArmedForSite(session, vm.id)
+  if (isCopyAsked) await untilSiteFailoverApplies(session, vm.id)
   await session.showItem('protection', {
     vm: vm.name,
     ...rule,

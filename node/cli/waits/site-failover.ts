@@ -1,5 +1,6 @@
-/** Waits until the holder of a VM's replica at another site is ready to take the VM over (armed). */
-import { GodwitError } from '../../../protocols/errors.ts'
+/** Waits until the holder of a VM's replica at another site is ready to take the VM over (armed), or no longer is. */
+import { describeFailure, type Failure, GodwitError } from '../../../protocols/errors.ts'
+import { refuseIf } from '../../../protocols/outcome.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { DEFAULT_RPO, isSynchronous } from '../../vm/protection.ts'
 import { describeSiteFailover, howToArmForSite, priceOfSiteFailover } from '../../vm/site-failover.ts'
@@ -14,16 +15,19 @@ const ARM_MS = 3_600_000
 const PROGRESS_MS = 15_000
 /** How long a reason that needs an operator is tolerated, because the host's report may predate the change. */
 const FAULT_MS = 5_000
+/** The time allowed for disarming a VM, which takes a few round trips. */
+const DISARM_MS = 10_000
 
 /**
- * Says what `failover: site` costs, and waits until the VM is armed. Returns at once if the VM has another failover mode.
+ * Says what `failover: site` costs, and waits until the VM is armed. With another failover mode it waits until the VM
+ * is disarmed.
  *
- * @throws GodwitError NOT_ARMED, or TIMEOUT while the first replica is on its way.
+ * @throws GodwitError NOT_ARMED, STILL_ARMED, or TIMEOUT while the first replica is on its way.
  */
-export async function untilArmedForSite(session: Session, id: string): Promise<void> {
+export async function untilSiteFailoverApplies(session: Session, id: string): Promise<void> {
   const show = () => session.get('vm.show', { name: id }, ANSWER_MS)
   const { protect = {}, spec, vm: first } = await show()
-  if (spec.failover !== 'site') return
+  if (spec.failover !== 'site') return refuseIf(await whyStillArmed(session, first))
   const name = nameOfCreated(session, first)
   const rpo = (isSynchronous(protect) ? protect.remoteRpo : protect.rpo) ?? DEFAULT_RPO
   session.note(priceOfSiteFailover(name, rpo))
@@ -45,6 +49,23 @@ export async function untilArmedForSite(session: Session, id: string): Promise<v
     last.saidMs = wait.elapsedMs
   } while (await wait.again())
   throw wait.timeout(`the arming of ${name}`, `godwit vm show ${name}`)
+}
+
+/** Warns if another site may still start a VM that was just stopped. */
+export async function warnIfStillArmed(session: Session, stopped: VmView): Promise<void> {
+  const failure = await whyStillArmed(session, stopped)
+  if (failure !== undefined) session.warn([describeFailure(failure)])
+}
+
+/** Waits for the VM to be disarmed, and returns a failure if it is not. */
+async function whyStillArmed(session: Session, vm: VmView): Promise<Failure | undefined> {
+  const wait = new Wait(session, DISARM_MS)
+  let mark = session.has('detach') ? undefined : vm.siteFailover
+  while (mark?.state === 'armed' || mark?.state === 'waits') {
+    if (!(await wait.again())) return { code: 'STILL_ARMED', vm: vm.name, holder: mark.at || 'its holder' }
+    mark = (await session.get('vm.show', { name: vm.id }, ANSWER_MS)).vm.siteFailover
+  }
+  return undefined
 }
 
 /** Returns why the VM will not be armed without an operator's help, if that is known. */

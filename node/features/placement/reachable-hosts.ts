@@ -3,6 +3,7 @@
  * reachability.
  */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import type { Sample } from '../../../protocols/telemetry/messages.ts'
 import type { Host } from '../../placement/filters.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
 import { portsOf, whyPortTaken } from '../../placement/taken-ports.ts'
@@ -40,13 +41,15 @@ export function hostsWithoutLoad(
   )
 }
 
+export const hasFullDisk = (sample: Sample | undefined): boolean =>
+  sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < DISK_ALARMS.fullBytes
+
 const asSeen = (context: Context, hosts: readonly Host[], learnt?: AbilitiesByHost): Host[] =>
   withSiteArchs(
     hosts.map((host) => {
       const why = unavailable(context, host.id)
       const sample = context.observation.sample(host.id)?.sample
-      const isDiskFull =
-        sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < DISK_ALARMS.fullBytes
+      const isDiskFull = hasFullDisk(sample)
       const cannotWrite = sample?.writeFault !== undefined
       const lacksFolder = sample?.unknownDisksFolder !== undefined
       const criticalCheck = sample?.failedChecks?.find(({ state }) => state === 'critical')?.name

@@ -26,6 +26,7 @@ import { type Job, type JobResult, startJob } from '../../../toolkit/jobs/runner
 import { catchUp } from '../../../toolkit/logs.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { claimMachine } from '../../../toolkit/resolver.ts'
+import { hasFullDisk } from '../../placement/reachable-hosts.ts'
 import { ownPoint } from '../../points/catalog.ts'
 import type { Holding } from '../../points/host/holdings.ts'
 import { fetchPoint } from '../../points/point-jobs.ts'
@@ -34,7 +35,10 @@ import { takeVm } from '../lost-site/recover.ts'
 import type { Context, Handlers } from '../context.ts'
 
 const LOOK_MS = 1_000
-/** The interval at which the armed VMs are checked. A VM stays armed for this long after its room here has gone. */
+/**
+ * The interval at which the armed VMs are checked. A VM stays armed for this long after its room here has gone. A fault
+ * of this host's disk is acted on at once.
+ */
 const CHECK_MS = 30_000
 /** A takeover's job begins this long before the lease is over, to hide the time that its checks wait for the lost site. */
 const LEAD_MS = 6_000
@@ -80,7 +84,7 @@ export const SITE_TAKEOVERS: Loop<Context> = {
     if (silent.length > 0) return yield* takeSilent(context, site, silent, watch)
     watch.ledSinceMs = Infinity
     watch.prepared.clear()
-    if (clock.nowMs() < watch.checkedMs + CHECK_MS) return
+    if (clock.nowMs() < watch.checkedMs + CHECK_MS && !hasDiskFault(context)) return
     watch.checkedMs = clock.nowMs()
     const steps = yield* planFor(context, site, armed, true)
     const isReady = ({ vm }: Armed): boolean =>
@@ -193,6 +197,11 @@ function replicaFor({ points }: Context, { epoch, vm }: Arming & { vm: VmId }): 
 function isArmedAs({ agreement }: Context, armed: Armed): boolean {
   const present = armedIn(agreement.mesh.state, armed.vm)
   return present !== undefined && compareArmings(present, armed) === 0
+}
+
+function hasDiskFault({ config, observation }: Context): boolean {
+  const sample = observation.sample(config.identity.peer)?.sample
+  return hasFullDisk(sample) || sample?.writeFault !== undefined
 }
 
 const mayTake = (context: Context, armed: Armed): boolean =>

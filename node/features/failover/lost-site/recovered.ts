@@ -3,6 +3,7 @@
  * recovery when the VM moves to another site.
  */
 import { peersOfSite } from '../../../state/mesh.ts'
+import { wayBackTo } from '../../../state/returning-vms.ts'
 import { movesHome } from '../../../toolkit/arriving-vms.ts'
 import type { Context } from '../context.ts'
 
@@ -25,6 +26,7 @@ export function recoveredVms(context: Context): RecoveredVm[] {
         lostMs,
         isAutomatic: lease !== undefined,
         backMs: backSince(context, from),
+        isAway: wayBackTo(mesh.state, id, from) !== undefined,
       },
     ]
   })
@@ -58,4 +60,6 @@ export type RecoveredVm = {
   readonly isAutomatic?: boolean
   /** The time since which `from` has answered again. */
   readonly backMs?: number | undefined
+  /** Whether `site return` would take it to `from`. It would not if this recovery has brought the VM home. */
+  readonly isAway?: boolean
 }

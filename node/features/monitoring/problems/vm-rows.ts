@@ -66,7 +66,7 @@ export const VM_ROWS = {
     title: vmsThat('waits for the mesh', 'wait for the mesh'),
     text: ([{ name, siteFailover }]) => {
       const holder = siteFailover?.at || 'another site'
-      return `${name} has \`failover: site\`, and neither ${holder} nor a majority of the mesh has confirmed that it may go on. Its guest stays frozen or off, because ${holder} may have taken it over. Once they answer, it goes on by itself, or its disks are kept here as a recovery point.`
+      return `${name} is armed for the loss of its site, and neither ${holder} nor a majority of the mesh has confirmed that it may go on. Its guest stays frozen or off, because ${holder} may have taken it over. Once they answer, it goes on by itself, or its disks are kept here as a recovery point.`
     },
     since: ({ siteFailover }) => timeOf(siteFailover?.since),
     on: hostOf,

@@ -6,6 +6,7 @@ import type { SiteFailoverMark } from '../../../../node/vm/vm-marks.ts'
 import { EARLY_STARTS } from '../../../../protocols/features.ts'
 import { SITE_LEASE_MS } from '../../../../protocols/limits.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
+import { Terminals } from '../../../../simulator/terminals.ts'
 import { PairMesh } from './support.ts'
 
 const protect = { replicas: ['bb'], rpo: '30s' }
@@ -38,6 +39,12 @@ class Sites extends PairMesh {
 
   untilMark(id: string, state: SiteFailoverMark['state'], host = 'aa-1'): void {
     this.until(`the VM is ${state}`, () => this.mark(id, host)?.state === state, 90_000)
+  }
+
+  commandLine(line: string) {
+    const terminals = new Terminals(this.world)
+    const ran = terminals.type(this.host('aa-1'), line.split(' '))
+    return terminals.drive(ran, this.world.nowMs + 60_000, () => {})
   }
 
   problem(at: string, kind: string): string {
@@ -128,6 +135,57 @@ test('a VM whose replica is late is disarmed, and runs on when its site is cut o
   mesh.untilMark(id, 'unarmed')
   mesh.cluster.network.cutSite('aa')
   t.true(mesh.longestStall(id, 60_000) < 500)
+})
+
+test('a holder whose disk is full disarms its VMs long before their replicas are late', (t) => {
+  const mesh = new Sites()
+  const id = mesh.armed('web', { protect: { ...protect, rpo: '10m' } })
+  mesh.host('bb-1').fillDisk()
+  t.true(mesh.until('web is disarmed', () => mesh.mark(id)?.state === 'unarmed', 60_000) <= 7_000)
+})
+
+test('a command that ends the failover, or stops the VM, says so if the VM stays armed', async (t) => {
+  const mesh = new Sites()
+  const ids = ['web', 'db', 'mail', 'wiki'].map((name) => mesh.armed(name))
+  for (const line of ['vm protect mail --failover manual', 'vm stop wiki']) {
+    const { code, err } = await mesh.commandLine(line)
+    t.deepEqual([code, /armed/.test(err)], [0, false], err)
+  }
+  mesh.cluster.network.cutSite('aa')
+  const manual = await mesh.commandLine('vm protect web --failover manual')
+  t.is(manual.code, 4)
+  t.regex(manual.err, /web is still armed, because neither bb\/bb-1 nor a majority/)
+  const stop = await mesh.commandLine('vm stop db')
+  t.is(stop.code, 0)
+  t.regex(stop.err, /warning: db is still armed/)
+  mesh.run(40_000)
+  t.deepEqual(
+    ids.map((id) => mesh.whereRuns(id).join()),
+    ['bb-1', 'bb-1', 'aa-1', ''],
+  )
+})
+
+test('a copy of an armed VM is not frozen when its site is cut off', (t) => {
+  const mesh = new Sites()
+  mesh.armed('web')
+  mesh.done('aa-1', 'vm.copy', { name: 'web', as: 'copy' })
+  t.like(mesh.value('aa-1', 'vm.show', { name: 'copy' }), { spec: { failover: 'manual' } })
+})
+
+test('`status` advises `site return` only for a VM that a takeover has left away from home', (t) => {
+  const mesh = new Sites()
+  const id = mesh.armed('web')
+  const adviceAfterLossOf = (site: string, holder: string): string | undefined => {
+    mesh.cluster.network.cutSite(site)
+    mesh.until('the holder runs it', () => mesh.whereRuns(id).join() === holder, 60_000)
+    mesh.cluster.network.heal(site)
+    mesh.untilMark(id, 'armed', holder)
+    return JSON.stringify(
+      mesh.value<ProblemView[]>(holder, 'problems', {}).find(({ kind }) => kind === 'recovered-site'),
+    )
+  }
+  t.regex(adviceAfterLossOf('aa', 'bb-1') ?? '', /"site","return","aa"/)
+  t.regex(adviceAfterLossOf('bb', 'aa-1') ?? '', /"vm","points","aa\/web"/)
 })
 
 test('a VM at a healthy site is frozen without the holder and the majority, until an operator forces it', (t) => {
