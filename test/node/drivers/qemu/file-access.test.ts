@@ -16,7 +16,7 @@ const EXT4_OR_XFS = [0xef53, 0x5846_5342]
 const isPossible = EXT4_OR_XFS.includes(statfsSync(tmpdir()).type) && (await hasIoUring(PROGRAM))
 const test = isPossible ? ava.serial : ava.serial.skip
 
-test('each file of a merged disk gets io_uring, and only a shared base stays in the cache', async (t) => {
+test('the overlay and the own base of a disk get io_uring and direct I/O, and its other files neither', async (t) => {
   t.timeout(120_000)
   const folder = await folderOf(t)
   const host = await HeldHost.open(join(folder, 'host'), { scratch: join(folder, 'scratch') })
@@ -30,7 +30,7 @@ test('each file of a merged disk gets io_uring, and only a shared base stays in 
   }
   t.deepEqual(await files(), [
     ['disk0.qcow2', true, true],
-    [`${image}.raw`, true, false],
+    [`${image}.raw`, false, false],
   ])
 
   await host.start(VM, image)
@@ -44,12 +44,14 @@ test('each file of a merged disk gets io_uring, and only a shared base stays in 
   const writes = [{ at: 0, bytes: 36 * MIB, seed: 2 }]
   await host.write(VM, writes)
   t.is(await host.merge(VM), 1)
-  t.is(added.join().split('"aio":"io_uring"').length, added.join().split('"driver":"file"').length)
+  const count = (text: string): number => added.join().split(text).length - 1
+  t.is(count('"aio":"io_uring"'), count('"direct":true'))
+  t.true(count('"aio":"io_uring"') >= 2)
   t.true(added.length >= 3)
   t.true((await host.readByGuest(VM)).equals(applied(first, writes)))
   t.deepEqual(await files(), [
     ['disk0.qcow2', true, true],
-    ['disk0.1.qcow2', true, false],
+    ['disk0.1.qcow2', false, false],
     ['disk0.1.raw', true, true],
   ])
 })

@@ -4,7 +4,11 @@
  *
  *   past the host's cache   the top overlay and a base that is the disk's own, where the file system has direct I/O. Other bases stay in the
  *                           cache, because guests share them
- *   through io_uring        every file, where QEMU, the kernel and the file system allow it. Otherwise QEMU uses its threads
+ *   through io_uring        the same files, where QEMU, the kernel and the file system allow it. Otherwise QEMU uses its threads
+ *
+ * A file in the host's cache never gets io_uring, for two reasons. After a failed sync the kernel drops the pages and lets
+ * the next sync succeed, and only QEMU's threads remember that failure. And a cached read may return a part of its bytes,
+ * as it does before a bad sector. QEMU before 10.0.7 can forget to submit the rest of such a read, which then never ends.
  */
 import { constants } from 'node:fs'
 import { open, realpath, stat, statfs } from 'node:fs/promises'
@@ -32,7 +36,7 @@ const CACHED = new Set([FILE_SYSTEMS.btrfs, FILE_SYSTEMS.zfs, FILE_SYSTEMS.tmpfs
  * The file systems that are tested with io_uring. No other file system gets io_uring, because a hang would show only
  * under load, and no probe detects that.
  */
-const WITH_RING = new Set([FILE_SYSTEMS.ext4, FILE_SYSTEMS.xfs, FILE_SYSTEMS.btrfs])
+const WITH_RING = new Set([FILE_SYSTEMS.ext4, FILE_SYSTEMS.xfs])
 /**
  * The oldest kernel on which io_uring is used. In earlier kernels a ring's workers are not in the guest's control
  * group.
@@ -60,13 +64,7 @@ export async function withAccess(disk: DiskFile, program: Tool): Promise<DiskFil
   return { ...disk, ...(await accessToWrite(disk.path, hasRing)), under: await Promise.all(under) }
 }
 
-/**
- * Returns the access mode for a file that QEMU writes. A file in the host's page cache is written by threads, never
- * through io_uring. After a failed sync the kernel drops the pages and lets the next sync succeed, and only QEMU's
- * thread backend remembers that failure.
- *
- * @param hasRing Whether the program has io_uring.
- */
+/** @param hasRing Whether the program has io_uring. */
 export async function accessToWrite(path: string, hasRing: boolean): Promise<FileAccess> {
   const isDirect = await hasDirectIo(path)
   return { isDirect, hasRing: hasRing && isDirect && (await endsAtBlock(path)) && (await suitsRing(path)) }
@@ -74,7 +72,7 @@ export async function accessToWrite(path: string, hasRing: boolean): Promise<Fil
 
 export async function accessToRead(path: string, hasRing: boolean): Promise<FileAccess> {
   const isDirect = OWN_BASE.test(basename(path)) && (await hasDirectIo(path)) && (await endsAtBlock(path))
-  return { isDirect, hasRing: hasRing && (await suitsRing(path)) }
+  return { isDirect, hasRing: hasRing && isDirect && (await suitsRing(path)) }
 }
 
 /**
