@@ -160,8 +160,10 @@ test.serial(
     const after = await mesh.ask<{ id: string }>(crane, 'token.create')
     t.truthy(after.id)
     await until('heron to follow the new generation', async () => {
-      const { damaged, applied } = await groupOf(heron, 'mesh')
-      return /began generation/.test(damaged) && applied >= (await groupOf(crane, 'mesh')).commit
+      const [own, led] = [await groupOf(heron, 'mesh'), await groupOf(crane, 'mesh')]
+      return own.generation === led.generation && own.applied >= led.commit
     })
+    t.regex(logOf(heron), /follows a recovery of mesh, and has set its old log aside/)
+    t.is((await groupOf(heron, 'mesh')).damaged, '')
   },
 )
