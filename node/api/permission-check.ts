@@ -60,8 +60,8 @@ export class Guard {
   readonly #site: string
   readonly #ports: Ports
   readonly #deps: () => Dependencies
-  /** The number of journal lines about each peer in the current minute. */
-  #noted = new Map<PeerId, number>()
+  /** The number of journal lines about each peer in the current minute, and the last of those lines. */
+  #noted = new Map<PeerId, { readonly count: number; readonly line: string }>()
   #minute = 0
 
   constructor(site: string, ports: Ports, deps: () => Dependencies) {
@@ -216,14 +216,16 @@ export class Guard {
     const minute = Math.floor(this.#ports.clock.wallMs() / MINUTE_MS)
     if (minute !== this.#minute) this.#noted.clear()
     this.#minute = minute
-    const count = (this.#noted.get(from) ?? 0) + 1
-    this.#noted.set(from, count)
+    const last = this.#noted.get(from)
+    const count = (last?.count ?? 0) + 1
     if (count > REQUESTS_NOTED_MAX) return
     const end = refused === undefined ? '' : `, refused: ${describeFailure(refused)}`
+    const line = `${`${what} ${subject}`.trim()} by ${this.#nameOf(from)}${end}`
+    // A peer repeats a refused proposal for a moment, in case this peer's log is behind.
+    if (refused !== undefined && line === last?.line) return
+    this.#noted.set(from, { count, line })
     const more = count === REQUESTS_NOTED_MAX ? '; its further requests in this minute are not logged' : ''
-    const text = `${what} ${subject}`.trim()
-    const line = `${text} by ${this.#nameOf(from)}${end}${more}`
-    this.#ports.events.record('peer-request', { subject: subject || what, text: line })
+    this.#ports.events.record('peer-request', { subject: subject || what, text: line + more })
   }
 }
 

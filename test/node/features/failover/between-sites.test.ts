@@ -1,6 +1,8 @@
 /** `failover: site` on simulated peers: when a VM is armed, what operators are told, and what a lease holds up. */
 import test from 'ava'
+import { Runner } from '../../../../node/base/routine.ts'
 import type { ProblemView } from '../../../../node/rpc/views.ts'
+import { proposeMesh } from '../../../../node/toolkit/logs.ts'
 import { priceOfSiteFailover } from '../../../../node/vm/site-failover.ts'
 import type { SiteFailoverMark } from '../../../../node/vm/vm-marks.ts'
 import { EARLY_STARTS } from '../../../../protocols/features.ts'
@@ -76,6 +78,24 @@ test('a site that is cut off freezes its armed VMs and no others, and the holder
   t.is(mesh.mark(db, 'bb-1')?.at, 'aa/aa-1')
   t.regex(mesh.problem('bb-1', 'recovered-site'), /and up to 30 s more unless aa lost power\. aa is back/)
   t.true(mesh.points('bb-1', 'db').some(({ cause, holders }) => cause === 'kept' && holders.includes('aa-1')))
+})
+
+test('only the sites of a lease may disarm it, and the repeats of a refused proposal are logged once', (t) => {
+  const mesh = new Sites()
+  const vm = mesh.armed('web')
+  const context = mesh.context('cc-1')
+  const { epoch, n } = mesh.context('aa-1').agreement.mesh.state.armings![vm]!
+  let outcome: unknown
+  const proposal = proposeMesh(context, { kind: 'lease-disarm', vm, epoch, n })
+  new Runner(context.ports.clock).run(proposal, (ended) => (outcome = ended))
+  mesh.until('it is refused', () => outcome !== undefined)
+  t.like(outcome, { ok: false })
+  t.is(mesh.mark(vm)?.state, 'armed')
+  const events = ['aa-1', 'bb-1'].flatMap((name) => mesh.value<object[]>(name, 'events', { limit: 500 }))
+  const refusals = events
+    .map((event) => JSON.stringify(event))
+    .filter((line) => /lease-disarm.*refused/.test(line))
+  t.is(new Set(refusals).size, 1)
 })
 
 test('the stated price has the length of the lease', (t) => {
