@@ -160,7 +160,8 @@ test.serial(
     const after = await mesh.ask<{ id: string }>(crane, 'token.create')
     t.truthy(after.id)
     await until('heron to follow the new generation', async () => {
-      const [own, led] = [await groupOf(heron, 'mesh'), await groupOf(crane, 'mesh')]
+      const own = await groupOf(heron, 'mesh')
+      const led = await groupOf(crane, 'mesh')
       return own.generation === led.generation && own.applied >= led.commit
     })
     t.regex(logOf(heron), /follows a recovery of mesh, and has set its old log aside/)
