@@ -21,7 +21,7 @@ type End = {
   readonly invited: BulkInvitation[]
 }
 
-/** Its pings report so short a round trip that the link should carry much more. */
+/** Its pings report so short a round trip that even the fastest loopback seems slow: the link should carry 100 GB/s. */
 async function openEnd(t: ExecutionContext): Promise<End> {
   const sockets = await BulkSockets.open([`/ip4/${HOST}/tcp/0`], () => {})
   const shaper = new Shaper()
@@ -37,7 +37,7 @@ async function openEnd(t: ExecutionContext): Promise<End> {
     shaper,
     admits: () => isOpen,
     blame: (_, why) => t.fail(why),
-    roundTrip: () => Promise.resolve({ rttMs: 0.1, minRttMs: 0.1 }),
+    roundTrip: () => Promise.resolve({ rttMs: 0.001, minRttMs: 0.001 }),
     link: () => ({ minRttMs: 0.1, isShared: false }),
     invite: (_, invitation) => end.invited.push(invitation),
     opened: (_, __, channel) => end.accepted.push(channel),
