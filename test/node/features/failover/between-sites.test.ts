@@ -86,8 +86,8 @@ test('only the sites of a lease may disarm it, and the repeats of a refused prop
   const context = mesh.context('cc-1')
   const { epoch, n } = mesh.context('aa-1').agreement.mesh.state.armings![vm]!
   let outcome: unknown
-  const proposal = proposeMesh(context, { kind: 'lease-disarm', vm, epoch, n })
-  new Runner(context.ports.clock).run(proposal, (ended) => (outcome = ended))
+  const command = { kind: 'lease-disarm', vm, epoch, n } as const
+  new Runner(context.ports.clock).run(proposeMesh(context, command), (ended) => (outcome = ended))
   mesh.until('it is refused', () => outcome !== undefined)
   t.like(outcome, { ok: false })
   t.is(mesh.mark(vm)?.state, 'armed')
