@@ -162,6 +162,7 @@ export function endGuest(
     done(outcome)
   }
   local.operation = kind
+  local.whyOperation = undefined
   if (kind === 'kill') return ports.guests.kill(local.vm, guestEnded(local, ended))
   const work = { kind: 'shutdown', vm: local.vm } as const
   ports.pendingWork.write(work, (written) => {

@@ -52,10 +52,11 @@ export function noteExit(
   // epoch matches too.
   if (order !== 0 && !(machine?.state === 'held' && order > 0)) return false
   local.machine = undefined
+  const killedBecause = why === 'killed' && operation === 'kill' ? local.whyOperation : undefined
   // When an operation discards a held machine, which is a move's leftover copy of the memory, the guest itself has not
   // ended.
   if (machine?.state !== 'held' || operation === undefined)
-    ports.events.record('vm-ended', { ...named(local), why })
+    ports.events.record('vm-ended', { ...named(local), why, ...(killedBecause && { killedBecause }) })
   // Before this peer has started it cannot tell why a guest has ended: only the replicated records show the end of a move.
   const isUnasked = operation === undefined && host.isStarted
   // A guest that shuts itself down stays off, like a physical machine.

@@ -38,6 +38,8 @@ export type LocalVm = {
   unfetched?: { readonly renewal: string; isStartTried: boolean } | undefined
   /** The operation in progress. `copy` does not come from plan.ts: it is `vm cp` on a guest that is off. */
   operation: Operation['kind'] | 'copy' | undefined
+  /** The reason for the newest operation, if plan.ts has chosen it. */
+  whyOperation?: string | undefined
   /** The number of `copy` operations that this process has begun. */
   copies: number
   /** Whether the disks of the stopped guest are being read for a recovery point. No operation begins meanwhile. */

@@ -679,6 +679,7 @@ export class Vms {
     if (kind === 'none' || nowMs < local.retryAtMs) return
     if (kind === 'start' && this.#grants.hasUnrecordedDisks(local)) return this.#grants.update(local)
     local.operation = kind
+    local.whyOperation = why
     const origin = local.grant?.origin?.id
     if (kind !== 'fetch')
       this.#ports.events.record('vm-operation', { ...named(local), operation: publicName(kind), why })
@@ -733,6 +734,7 @@ export class Vms {
     const { kind, why } = this.#plan(local)
     if (kind !== 'kill') return
     local.operation = kind
+    local.whyOperation = why
     this.#ports.events.record('vm-operation', { ...named(local), operation: kind, why })
     // A failure of the kill is ignored. The guest's shutdown then times out, and the VM's next operation is planned
     // again.

@@ -150,7 +150,13 @@ export const EVENTS = {
     'vm',
     ({ name }) => `${name} has arrived from another host`,
   ),
-  'vm-ended': row<Vm & Why>('info', 'exited', 'vm', ({ name, why }) => `${name} ended: ${why}`),
+  'vm-ended': row<Vm & Why & { killedBecause?: string }>(
+    'info',
+    'exited',
+    'vm',
+    ({ killedBecause, name, why }) =>
+      `${name} ended: ${why}${killedBecause ? `, because ${killedBecause}` : ''}`,
+  ),
   'vm-paused': row<Vm & Why>('info', 'paused', 'vm', ({ name, why }) => `${name} is paused: ${why}`),
   'vm-held': row<Vm>('info', 'held', 'vm', ({ name }) => `${name} waits for the outcome of its move`),
   'vm-resumed': row<Vm>('info', 'resumed', 'vm', ({ name }) => `${name} goes on`),
