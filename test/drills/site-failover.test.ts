@@ -71,6 +71,17 @@ drill('the loss of only the holder disarms the VM, and does not freeze the guest
   await typed(t, crane, 'wait web --for armed --timeout 5m')
 })
 
+drill('a holder whose disk is full disarms the VM before its replica is late', async (t) => {
+  t.timeout(TEST_MS)
+  await typed(t, crane, 'vm protect web --rpo 10m')
+  await checkUndisturbed(t, () => sites.fillDisk(mast))
+  t.like((await sites.view(crane))?.siteFailover, { state: 'unarmed' })
+  t.regex(await typed(t, crane, 'status'), /web at harbour is not armed[^]*disk/)
+  sites.makeRoom(mast)
+  await typed(t, crane, 'vm protect web --rpo 30s')
+  await typed(t, crane, 'wait web --for armed --timeout 5m')
+})
+
 drill('a site that is cut off freezes the guest and says why, and the holder starts it', async (t) => {
   t.timeout(TEST_MS)
   const roles = await sites.armed()
@@ -127,6 +138,18 @@ drill('site return sends only what has changed, and the VM is armed at home agai
   await counted(crane, sites.id, Math.max(least, newest(crane, sites.id)) + 2)
   await typed(t, crane, 'wait web --for armed --timeout 5m')
   t.like(await sites.view(crane), { host: 'crane', state: 'running', siteFailover: { state: 'armed' } })
+})
+
+drill('a site that is cut off cannot end the failover, and says that the VM is still armed', async (t) => {
+  t.timeout(TEST_MS)
+  loss = await sites.lose(await sites.armed(), 'cut off', 0)
+  const { code, err } = await sites.mesh.godwit(crane, 'vm protect web --failover manual'.split(' '))
+  t.log(err)
+  t.is(code, 4)
+  t.regex(err, /web is still armed/)
+  await sites.takenOver(loss)
+  t.deepEqual(await sites.bringBack(loss), { host: mast, holder: crane })
+  t.false(sites.measure(loss).isDoubleRun)
 })
 
 /** Types a command, and returns all that it prints. Only `status` may fail, because its exit status reports problems. */

@@ -1,5 +1,4 @@
 /** The faults that strike a site with an armed VM, and a run of many. After each is repaired the VM must be armed again, and have lost nothing. */
-import { rmSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { random } from '../../../simulator/random.ts'
 import type { Peer } from '../../e2e/support.ts'
@@ -9,8 +8,6 @@ import type { GuestKind } from './vm-lab.ts'
 
 type Step = (site: Site, peer: Peer, roles: Record<Role, Peer>) => Promise<unknown> | void
 type Kind = { readonly strike: Step; readonly repair: Step }
-
-const filler = ({ folder }: Peer): string => `${folder}/../filler`
 
 const KINDS = {
   plug: { strike: (site, peer) => site.pullPlug(peer), repair: (site, peer) => site.boot(peer) },
@@ -32,10 +29,7 @@ const KINDS = {
     repair: ({ mesh }, peer) => mesh.up(peer),
   },
   'kill of QEMU': { strike: (site, peer) => site.signal(peer, 'SIGKILL', 'qemu-'), repair: () => {} },
-  'full disk': {
-    strike: (site, peer) => site.inside(peer, `fallocate -l 1T ${filler(peer)} 2>/dev/null || :`),
-    repair: (_, peer) => rmSync(filler(peer)),
-  },
+  'full disk': { strike: (site, peer) => site.fillDisk(peer), repair: (site, peer) => site.makeRoom(peer) },
 } as const satisfies Record<string, Kind>
 
 /** `stays`: no takeover may follow. */

@@ -2,6 +2,7 @@
  * A mesh of real peers with one VM, whose guest is watched on all hosts. Each peer has a namespace, a cable and a disk that can lose
  * power. site.ts and three-sites.ts give it a layout. It needs root.
  */
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { VmView } from '../../../node/rpc/views.ts'
 import { itemOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
@@ -57,6 +58,8 @@ const GUESTS: Readonly<Record<GuestKind, Guest>> = {
     parse: (text) => ledgerLines(text).map(({ isStart, rows }) => ({ isBoot: isStart, count: rows })),
   },
 }
+
+const fillerOf = ({ folder }: Peer): string => `${folder}/../filler`
 
 export class VmLab {
   readonly mesh = new Mesh()
@@ -125,6 +128,15 @@ export class VmLab {
     must(await this.mesh.godwit(host, ['vm', 'console', this.#vm], { input: ORDERS.write }))
     const isMerged = async (): Promise<boolean> => (await unmerged()).length === 0
     await until(`${holders.map(({ name }) => name).join(' and ')} to merge the disk`, isMerged, this.limitMs)
+  }
+
+  /** Takes all free room of a peer's disk, until `makeRoom` is called. */
+  async fillDisk(peer: Peer): Promise<void> {
+    await this.inside(peer, `fallocate -l 1T ${fillerOf(peer)} 2>/dev/null || :`)
+  }
+
+  makeRoom(peer: Peer): void {
+    rmSync(fillerOf(peer))
   }
 
   /** @param program Only to processes with this in their command line. */
