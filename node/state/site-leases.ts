@@ -25,11 +25,12 @@ export function armedIn(mesh: MeshState, vm: VmId): Armed | undefined {
   return isOfHome ? { ...arming, vm, holder: arming.holder } : undefined
 }
 
+export const allArmed = (mesh: MeshState): Armed[] =>
+  Object.keys(mesh.armings ?? {}).flatMap((vm) => armedIn(mesh, vm) ?? [])
+
 /** Returns the armings under which a peer may take VMs. */
 export const armedAt = (mesh: MeshState, holder: PeerId): Armed[] =>
-  Object.entries(mesh.armings ?? {}).flatMap(([vm, arming]) =>
-    arming.holder === holder ? (armedIn(mesh, vm) ?? []) : [],
-  )
+  allArmed(mesh).filter((armed) => armed.holder === holder)
 
 /**
  * Returns why a site can neither lose a VM to an automatic takeover nor take one over. Nobody is there to sign a

@@ -12,7 +12,7 @@
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { SITE_TAKE_MS, TAKE_MS } from '../../../protocols/limits.ts'
+import { SITE_TAKE_OVERDUE_MS, TAKE_MS } from '../../../protocols/limits.ts'
 import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { comparePoints, type Point } from '../../../protocols/points.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
@@ -234,7 +234,7 @@ function whyHolderTakes(context: Context, vm: VmId, name: string): Failure | und
   const { mesh } = context.agreement
   const holder = armedIn(mesh.state, vm)?.holder
   if (holder === undefined || isHostLost(context, holder)) return undefined
-  const isOverdue = (silenceOfSite(context, homeOf(mesh.state, vm).site) ?? 0) >= 3 * SITE_TAKE_MS
+  const isOverdue = (silenceOfSite(context, homeOf(mesh.state, vm).site) ?? 0) >= SITE_TAKE_OVERDUE_MS
   return isOverdue
     ? undefined
     : { code: 'FAILOVER_DUE', vm: name, standby: uniqueNameOf(context, holder), isRemote: true }

@@ -6,6 +6,7 @@ import { FLEETS } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Breach } from '../../placement/breaches.ts'
 import { networksOf } from '../../state/networks.ts'
+import { allArmed } from '../../state/site-leases.ts'
 import { unconfirmedHosts } from '../failover/lost-site/mesh-log.ts'
 import { recoveredVms } from '../failover/lost-site/recovered.ts'
 import { leftByRemovals } from '../failover/lost-site/removed-hosts.ts'
@@ -19,6 +20,7 @@ import { showVms } from '../vms/list.ts'
 import { findLostVolumes } from '../volumes/views.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
 import { findSharedPorts } from './problems/ingress-rows.ts'
+import { findOverdueTakeovers } from './problems/overdue-takeovers.ts'
 import { type Known, problemsOf } from './problems/problems.ts'
 import { survivalOf } from './problems/survival.ts'
 import { trustLines } from './problems/trust.ts'
@@ -48,7 +50,8 @@ function* collectFacts(context: Context): Routine<Known> {
   const breaches = yield* findBreaches(context)
   const known = knownTo(context, showStatus(context), breaches)
   const sharedPorts = findSharedPorts(networksOf(context.agreement.mesh.state), known.peers)
-  return yield* addRemedyFacts(context, { ...known, sharedPorts })
+  const overdueTakeovers = findOverdueTakeovers(allArmed(context.agreement.mesh.state), known)
+  return yield* addRemedyFacts(context, { ...known, sharedPorts, overdueTakeovers })
 }
 
 const knownTo = (context: Context, status: Known['status'], breaches: readonly Breach[]): Known => ({

@@ -57,9 +57,9 @@ export type RecoveredVm = {
   readonly atMs: number
   readonly lostMs: number
   /** Whether the VM was taken over after its lease had ended, so that it cannot run at `from` too. */
-  readonly isAutomatic?: boolean
+  readonly isAutomatic: boolean
   /** The time since which `from` has answered again. */
   readonly backMs?: number | undefined
   /** Whether `site return` would take it to `from`. It would not if this recovery has brought the VM home. */
-  readonly isAway?: boolean
+  readonly isAway: boolean
 }

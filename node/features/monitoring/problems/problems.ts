@@ -16,6 +16,7 @@ import { FLEET_ROWS } from './fleet-rows.ts'
 import { HOST_ROWS } from './host-rows.ts'
 import { IMAGE_ROWS } from './image-rows.ts'
 import { INGRESS_ROWS } from './ingress-rows.ts'
+import { TAKEOVER_ROWS } from './overdue-takeovers.ts'
 import { PEER_ROWS } from './peer-rows.ts'
 import { PLACEMENT_ROWS } from './placement-rows.ts'
 import { PROTECTION_ROWS } from './protection-rows.ts'
@@ -32,6 +33,7 @@ export type { Known }
 const rows = {
   ...PEER_ROWS,
   ...SITE_ROWS,
+  ...TAKEOVER_ROWS,
   ...ABSENCES,
   ...HOST_ROWS,
   ...DAMAGE_ROWS,

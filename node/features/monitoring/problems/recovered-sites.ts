@@ -37,7 +37,7 @@ export function recoveredText(vms: readonly RecoveredVm[]): string {
 
 /** Advises the way back once the old site answers. The VMs are that site's own data, even if it is limited. */
 export function forRecovered(vms: Cases<RecoveredVm>, { sites }: Known): Remedy {
-  const site = vms.find((vm) => isBack(vm) && vm.isAway !== false)?.from
+  const site = vms.find((vm) => isBack(vm) && vm.isAway)?.from
   if (site === undefined) {
     const [{ name, to }] = vms
     return {

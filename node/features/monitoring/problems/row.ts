@@ -39,6 +39,7 @@ export type Known = {
   readonly jobs: readonly JobView[]
   readonly fleets?: readonly FleetStatus[]
   readonly recovered?: readonly RecoveredVm[]
+  readonly overdueTakeovers?: readonly OverdueTakeover[]
   /**
    * The ids of the hosts with signers that have not followed the recovery of the mesh's log, and the generation of that
    * log as `raft confirm` takes it.
@@ -115,6 +116,14 @@ export type SharedPort = {
   readonly port: string
   readonly answering: readonly PeerName[]
   readonly silent: readonly (PeerName & Pick<PeerView, 'outOfSightSince'>)[]
+}
+/** A VM that is armed for the loss of its site, and that `holder` should have started by now. */
+export type OverdueTakeover = {
+  readonly name: string
+  readonly site: string
+  readonly holder: PeerView
+  /** The time since which the VM's host has not answered. */
+  readonly silentSinceMs: number
 }
 export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: PeerName }
 export type Recommended = Recommendation & { readonly name: string }

@@ -43,9 +43,9 @@ class Sites extends PairMesh {
     this.until(`the VM is ${state}`, () => this.mark(id, host)?.state === state, 90_000)
   }
 
-  commandLine(line: string) {
+  commandLine(line: string, at = 'aa-1') {
     const terminals = new Terminals(this.world)
-    const ran = terminals.type(this.host('aa-1'), line.split(' '))
+    const ran = terminals.type(this.host(at), line.split(' '))
     return terminals.drive(ran, this.world.nowMs + 60_000, () => {})
   }
 
@@ -78,6 +78,35 @@ test('a site that is cut off freezes its armed VMs and no others, and the holder
   t.is(mesh.mark(db, 'bb-1')?.at, 'aa/aa-1')
   t.regex(mesh.problem('bb-1', 'recovered-site'), /and up to 30 s more unless aa lost power\. aa is back/)
   t.true(mesh.points('bb-1', 'db').some(({ cause, holders }) => cause === 'kept' && holders.includes('aa-1')))
+  const events = JSON.stringify(mesh.value('aa-1', 'events', { limit: 500 }))
+  t.regex(events, /db ended: killed, because it is placed elsewhere under 2\.1/)
+})
+
+test('a takeover that does not happen is a problem at every site that has the majority', async (t) => {
+  const mesh = new Sites([1, 1, 1], { memoryMiB: 1_024 })
+  const id = mesh.armed('web', { memoryMiB: 640 })
+  mesh.done('bb-1', 'image.pull', { name: 'base' })
+  mesh.cluster.network.cutSite('aa')
+  mesh.run(11_000)
+  const spec = { ...specNamed('filler'), memoryMiB: 640 }
+  mesh.value('bb-1', 'vm.create', { spec, host: 'bb-1' })
+  const hasProblem = (at: string): boolean => !mesh.problem(at, 'overdue-takeover').startsWith('undefined')
+  mesh.run(60_000)
+  t.false(hasProblem('bb-1'))
+  mesh.run(90_000)
+  t.regex(
+    mesh.problem('bb-1', 'overdue-takeover'),
+    /^web at aa has not been taken over.*has failed to start it.*memory/,
+  )
+  t.regex(mesh.problem('cc-1', 'overdue-takeover'), /bb\/bb-1, has not started it/)
+  t.false(hasProblem('aa-1'))
+  const advised = mesh.value<ProblemView[]>('cc-1', 'problems', {}).map(({ next }) => next.join(' '))
+  t.true(advised.includes('godwit site recover aa --to bb --dry-run'))
+  const { err, out } = await mesh.commandLine('site recover aa --to bb --dry-run', 'cc-1')
+  t.regex(out + err, /web .*memory/)
+  mesh.value('bb-1', 'vm.delete', { name: 'filler' })
+  mesh.until('the holder runs it', () => mesh.whereRuns(id).join() === 'bb-1', 60_000)
+  t.false(hasProblem('bb-1'))
 })
 
 test('only the sites of a lease may disarm it, and the repeats of a refused proposal are logged once', (t) => {

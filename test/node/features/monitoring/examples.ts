@@ -141,9 +141,19 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
         start: true,
         atMs: known({}).nowMs,
         lostMs: 12_000,
+        isAutomatic: false,
+        isAway: true,
       },
     ],
   },
+  'overdue-takeover': known(
+    {},
+    {
+      overdueTakeovers: [
+        { name: 'web', site: 'ghent', holder: known().peers[1]!, silentSinceMs: NOW - 180_000 },
+      ],
+    },
+  ),
   'lost-group': known({}, { lostGroups: [{ name: 'arlon', holder: { site: 'aalst', name: 'aalst-1' } }] }),
   'abandoned-site': known(
     {},
