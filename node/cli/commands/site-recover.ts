@@ -84,6 +84,7 @@ async function recover(session: Session): Promise<number> {
   if (!drill)
     hintAtEarly(
       session,
+      'disks',
       plan.vms.map(({ remoteBytes }) => remoteBytes),
     )
   if (session.has('dryRun')) {

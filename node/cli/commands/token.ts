@@ -179,6 +179,7 @@ async function createForSpare(session: Session, name: string, expiryMs: number):
   for (const line of explainSpare(plan.value)) session.note(line)
   hintAtEarly(
     session,
+    'disks',
     plan.value.vms.map(({ remoteBytes }) => remoteBytes),
   )
   if (session.has('dryRun')) {

@@ -312,6 +312,7 @@ function hintAtDownloads(
   if (runtime === QEMU)
     hintAtEarly(
       session,
+      'data',
       downloads.map(({ dataBytes }) => dataBytes),
     )
 }

@@ -108,6 +108,7 @@ function explain(session: Session, plans: readonly FailoverPlan[]): void {
   for (const line of new Set(plans.flatMap(explained))) session.note(line)
   hintAtEarly(
     session,
+    'disks',
     plans.map(({ remoteBytes }) => remoteBytes),
   )
 }
