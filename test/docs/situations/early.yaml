@@ -9,6 +9,9 @@ before: |
   head -c 128M /dev/urandom >> archive.raw
   godwit image import archive archive.raw
 commands:
+  godwit vm create files --image archive --early --yes:
+    # The guest may start before the download has a measured speed.
+    varies: (?<=to come)( in about \d+ \w+)?
   godwit status:
     before: lab until 'godwit status | grep "in about"'
   godwit vm snapshot create files first:
