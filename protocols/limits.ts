@@ -685,6 +685,8 @@ assert(SITE_TAKE_MS / 1.1 >= SITE_LEASE_MS / 0.9 + 1_000)
 export const SITE_TAKE_OVERDUE_MS = 3 * SITE_TAKE_MS
 /** For how long the mesh's group must have had a leader before the holder takes a VM over. */
 export const SITE_TAKE_LED_MS = 10_000
+/** The free space that the holder's disk needs for a VM to be armed. With less, a guest would be paused while it boots. */
+export const SITE_ARM_FREE_BYTES = 256 * 1024 ** 2
 /** For how long all conditions must hold before a VM is armed for a takeover by another site. */
 export const SITE_ARM_AFTER_MS = 5_000
 /** How long `status` reports a takeover, so that a takeover at night is still shown the next day. */

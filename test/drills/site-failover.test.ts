@@ -71,15 +71,18 @@ drill('the loss of only the holder disarms the VM, and does not freeze the guest
   await typed(t, crane, 'wait web --for armed --timeout 5m')
 })
 
-drill('a holder whose disk is full disarms the VM before its replica is late', async (t) => {
+drill('a holder whose disk is full, or almost full, disarms the VM before its replica is late', async (t) => {
   t.timeout(TEST_MS)
   await typed(t, crane, 'vm protect web --rpo 10m')
-  await checkUndisturbed(t, () => sites.fillDisk(mast))
-  t.like((await sites.view(crane))?.siteFailover, { state: 'unarmed' })
-  t.regex(await typed(t, crane, 'status'), /web at harbour is not armed[^]*disk/)
-  sites.makeRoom(mast)
+  for (const leftMiB of [0, 16]) {
+    await checkUndisturbed(t, () => sites.fillDisk(mast, leftMiB))
+    const mark = (await sites.view(crane))?.siteFailover
+    const status = await typed(t, crane, 'status')
+    sites.makeRoom(mast)
+    t.like(mark, { state: 'unarmed', cause: { code: 'disk-full' } })
+    t.regex(status, /web at harbour is not armed[^]*less than 256 MiB free/)
+  }
   await typed(t, crane, 'vm protect web --rpo 30s')
-  await typed(t, crane, 'wait web --for armed --timeout 5m')
 })
 
 drill('a site that is cut off freezes the guest and says why, and the holder starts it', async (t) => {
@@ -128,6 +131,7 @@ drill('the old site ends its guest, keeps the lost writes, and becomes the holde
 drill('site return sends only what has changed, and the VM is armed at home again', async (t) => {
   t.timeout(TEST_MS)
   const receivedBytes = async (): Promise<number> => (await sites.lab.stats())['harbour']?.in.bytes ?? NaN
+  t.like(await sites.view(mast), { host: 'mast', state: 'running' })
   const least = newest(mast, sites.id)
   const before = await receivedBytes()
   await typed(t, mast, 'site return harbour')

@@ -41,7 +41,7 @@ export function hostsWithoutLoad(
   )
 }
 
-export const hasFullDisk = (sample: Sample | undefined): boolean =>
+const hasFullDisk = (sample: Sample | undefined): boolean =>
   sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < DISK_ALARMS.fullBytes
 
 const asSeen = (context: Context, hosts: readonly Host[], learnt?: AbilitiesByHost): Host[] =>

@@ -2,7 +2,7 @@
  * A mesh of real peers with one VM, whose guest is watched on all hosts. Each peer has a namespace, a cable and a disk that can lose
  * power. site.ts and three-sites.ts give it a layout. It needs root.
  */
-import { rmSync } from 'node:fs'
+import { rmSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { VmView } from '../../../node/rpc/views.ts'
 import { itemOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
@@ -130,9 +130,11 @@ export class VmLab {
     await until(`${holders.map(({ name }) => name).join(' and ')} to merge the disk`, isMerged, this.limitMs)
   }
 
-  /** Takes all free room of a peer's disk, until `makeRoom` is called. */
-  async fillDisk(peer: Peer): Promise<void> {
-    await this.inside(peer, `fallocate -l 1T ${fillerOf(peer)} 2>/dev/null || :`)
+  /** Takes the free room of a peer's disk except for `leftMiB`, until `makeRoom` is called. */
+  async fillDisk(peer: Peer, leftMiB = 0): Promise<void> {
+    const { bavail, bsize } = statfsSync(peer.folder)
+    const length = leftMiB === 0 ? '1T' : bavail * bsize - leftMiB * MIB
+    await this.inside(peer, `fallocate -l ${length} ${fillerOf(peer)} 2>/dev/null || :`)
   }
 
   makeRoom(peer: Peer): void {

@@ -6,10 +6,12 @@
  *   they have stopped   watch that the mesh has a leader, and turn the newest replicas into whole images
  *   the lease is over   bar renewals ─▶ commit `vm-recover` with the lease's number ─▶ start the guest (../lost-site/recover.ts)
  */
-import { because, type Reason } from '../../../../protocols/causes.ts'
+import { size } from '../../../../protocols/amounts.ts'
+import { atHost, because, type Reason } from '../../../../protocols/causes.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import {
+  SITE_ARM_FREE_BYTES,
   SITE_LEASE_DISARM_MS,
   SITE_TAKE_LED_MS,
   SITE_TAKE_MS,
@@ -26,7 +28,6 @@ import { type Job, type JobResult, startJob } from '../../../toolkit/jobs/runner
 import { catchUp } from '../../../toolkit/logs.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { claimMachine } from '../../../toolkit/resolver.ts'
-import { hasFullDisk } from '../../placement/reachable-hosts.ts'
 import { ownPoint } from '../../points/catalog.ts'
 import type { Holding } from '../../points/host/holdings.ts'
 import { fetchPoint } from '../../points/point-jobs.ts'
@@ -84,7 +85,9 @@ export const SITE_TAKEOVERS: Loop<Context> = {
     if (silent.length > 0) return yield* takeSilent(context, site, silent, watch)
     watch.ledSinceMs = Infinity
     watch.prepared.clear()
-    if (clock.nowMs() < watch.checkedMs + CHECK_MS && !hasDiskFault(context)) return
+    if (whyDiskUnfit(context) !== undefined)
+      return void (yield* parallel(armed, (each) => context.pairs.holder.giveUp(each)))
+    if (clock.nowMs() < watch.checkedMs + CHECK_MS) return
     watch.checkedMs = clock.nowMs()
     const steps = yield* planFor(context, site, armed, true)
     const isReady = ({ vm }: Armed): boolean =>
@@ -98,6 +101,8 @@ export const SITE_TAKEOVERS: Loop<Context> = {
 function* whyNotOpened(context: Context, vm: VmId, arming: Arming): Routine<Reason | undefined> {
   const { peerName, siteName } = context.config.identity
   const here = `${siteName}/${peerName}`
+  const unfit = whyDiskUnfit(context)
+  if (unfit !== undefined) return atHost(here, unfit)
   const site = siteOf(context, vm)
   const others = armedHere(context, site).filter((each) => each.vm !== vm)
   const steps = yield* planFor(context, site, [...others, { vm, ...arming }], true)
@@ -199,9 +204,19 @@ function isArmedAs({ agreement }: Context, armed: Armed): boolean {
   return present !== undefined && compareArmings(present, armed) === 0
 }
 
-function hasDiskFault({ config, observation }: Context): boolean {
-  const sample = observation.sample(config.identity.peer)?.sample
-  return hasFullDisk(sample) || sample?.writeFault !== undefined
+/**
+ * Returns why this host's disk rules out arming. Placement is content with less, so that a takeover which is due is
+ * still tried on a disk that is almost full.
+ */
+function whyDiskUnfit({ config, observation }: Context): Reason | undefined {
+  const {
+    diskFreeBytes = 0,
+    diskTotalBytes = 0,
+    writeFault,
+  } = observation.sample(config.identity.peer)?.sample ?? {}
+  if (diskTotalBytes > 0 && diskFreeBytes < SITE_ARM_FREE_BYTES)
+    return because('disk-full', `has less than ${size(SITE_ARM_FREE_BYTES)} free on its disk`)
+  return writeFault && because('unwritable', 'cannot write to its disk')
 }
 
 const mayTake = (context: Context, armed: Armed): boolean =>
