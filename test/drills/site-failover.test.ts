@@ -82,6 +82,7 @@ drill('a holder whose disk is full, or almost full, disarms the VM before its re
     t.like(mark, { state: 'unarmed', cause: { code: 'disk-full' } })
     t.regex(status, /web at harbour is not armed[^]*less than 256 MiB free/)
   }
+  await sites.armed()
   await typed(t, crane, 'vm protect web --rpo 30s')
 })
 
