@@ -104,6 +104,8 @@ async function outlasting<T>(work: () => Promise<T>): Promise<T> {
     } finally {
       if (isFull) rmSync(filler)
       isFull = false
+      if (host.hasGarbage) await host.collect()
+      host.hasGarbage = false
     }
 }
 

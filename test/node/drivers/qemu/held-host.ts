@@ -68,6 +68,8 @@ export class HeldHost {
   /** By VM, the pool of its spec. */
   readonly wishes = new Map<string, string>()
   disks!: QemuDisks
+  /** Whether a collection that the disks have asked for has failed. A peer repeats it in the background. */
+  hasGarbage = false
   readonly #scratch: string
   readonly #guests = new Map<string, Guest>()
   readonly #vms = new Set<string>()
@@ -98,7 +100,11 @@ export class HeldHost {
     host.#upkeep.follow({
       mark: (done) => markChunks(manifests, done),
       discard: (images) => host.discard(images),
-      freeSpace: (done) => void host.collect().then(done, done),
+      freeSpace: (done) =>
+        void host
+          .collect()
+          .catch(() => (host.hasGarbage = true))
+          .then(() => done()),
       imagesByOwner: (isOwn) => {
         const imagesOf = (side: boolean): string[] =>
           [...host.kept].filter((image) => isOwn(host.#owners.get(image) ?? '') === side)
