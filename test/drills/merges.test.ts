@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { reserveBytesFor } from '../../node/drivers/qemu/disks/merging/policy.ts'
 import { realUntil } from '../contracts/until.ts'
-import { type Fact, GUEST_MIB, type Order, VM } from '../faults/merges/terms.ts'
+import { BALLAST, type Fact, GUEST_MIB, type Order, VM } from '../faults/merges/terms.ts'
 import { applied, HeldHost, KIB, MIB, type Write } from '../node/drivers/qemu/held-host.ts'
 import { noise } from '../noise.ts'
 import { folderOf } from '../storage/folder.ts'
@@ -60,8 +60,9 @@ async function lives(t: ExecutionContext, life: Order['life'], count: number): P
   const open = (isEarlier = false): Promise<HeldHost> =>
     HeldHost.open(join(folder, 'host'), { scratch, isEarlier })
 
-  run('mkfs.ext4', '-q', '-m', '0', '-b', '4096', '-N', '512', disk, `${DISK_MIB[life]}M`)
+  run('mkfs.ext4', '-q', '-m', '0', '-b', '4096', '-N', '512', disk, `${DISK_MIB[life] + BALLAST.mib}M`)
   mount(disk)
+  run('fallocate', '-l', `${BALLAST.mib}M`, join(folder, BALLAST.name))
   const earlier = await open(true)
   const image = await earlier.import(FIRST)
   const given = new Map<string, Buffer[]>(life === 'made' ? [[image, [FIRST]]] : [])

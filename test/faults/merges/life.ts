@@ -11,7 +11,7 @@ import { exit } from '../../../protocols/exit.ts'
 import { random } from '../../../simulator/random.ts'
 import { SHUT_DOWN } from '../../lab/volatile-disk.ts'
 import { HeldHost, KIB, MIB, type Write } from '../../node/drivers/qemu/held-host.ts'
-import { type Fact, GUEST_MIB, type Order, VM } from './terms.ts'
+import { BALLAST, type Fact, GUEST_MIB, type Order, VM } from './terms.ts'
 
 const { at, fault, folder, image, kept, life, scratch, seed } = JSON.parse(process.argv[2] ?? '') as Order
 const dice = random(seed, 'life')
@@ -102,7 +102,7 @@ async function outlasting<T>(work: () => Promise<T>): Promise<T> {
     } catch (error) {
       if (fault !== 'full' || steps < at || tries > 2) throw error
     } finally {
-      if (isFull) rmSync(filler)
+      if (isFull) for (const file of [filler, join(folder, BALLAST.name)]) rmSync(file)
       isFull = false
       if (host.hasGarbage) await host.collect()
       host.hasGarbage = false

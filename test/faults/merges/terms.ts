@@ -1,9 +1,15 @@
 /** What life.ts is told, and what it tells. */
+import { DATABASE_REOPEN_BYTES } from '../../../protocols/limits.ts'
 import type { Write } from '../../node/drivers/qemu/held-host.ts'
 import { vmNumber } from '../../node/drivers/qemu/machines.ts'
 
 export const VM = vmNumber(1)
 export const GUEST_MIB = 36
+/**
+ * A file that takes room from the start, and is deleted when a full disk gets room again. The disks are so tight that
+ * they would otherwise lack the room to open a database whose write has failed.
+ */
+export const BALLAST = { name: 'ballast', mib: DATABASE_REOPEN_BYTES / 1024 ** 2 }
 
 export type Order = {
   readonly folder: string
