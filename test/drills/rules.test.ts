@@ -1,5 +1,6 @@
 /** Rules with real peers, through the command line. */
 import { appendFileSync } from 'node:fs'
+import type { GroupView } from '../../node/rpc/views.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
 import { long } from '../tier.ts'
 
@@ -69,10 +70,12 @@ long('labels, rules, explanations and the move of a group', async (t) => {
     (await type(heron, 'peer label self')).includes('rack=7'),
   )
   t.regex(await type(quay, 'peer label heron'), /device\/dongle=yes/)
-  const isLedAtHill = (await type(mast, 'status -o wide')).includes('mesh leader')
-  await Promise.all((isLedAtHill ? [mast] : [quay, heron]).map((peer) => mesh.kill(peer)))
+  // Harbour has the mesh's majority, whoever leads, unless mast is the only voter.
+  const groups = await mesh.ask<GroupView[]>(mast, 'raft.list')
+  const isDecidedAtHill = groups.find(({ group }) => group === 'mesh')?.voters.join() === 'mast'
+  await Promise.all((isDecidedAtHill ? [mast] : [quay, heron]).map((peer) => mesh.kill(peer)))
   // A leader that has just restarted needs a moment to tell that the mesh has no majority.
   await until('a refusal that names the mesh', async () =>
-    (await type(isLedAtHill ? quay : mast, create('c', '--apart ntp,by=site'), 4)).includes('group mesh'),
+    (await type(isDecidedAtHill ? quay : mast, create('c', '--apart ntp,by=site'), 4)).includes('group mesh'),
   )
 })
