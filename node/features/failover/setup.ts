@@ -38,6 +38,7 @@ import { heldBy } from '../../state/inventory.ts'
 import { volumeIn } from '../../state/volumes.ts'
 import { cannotStart } from '../../vm/copy-advice.ts'
 import type { Copy } from '../../drivers/pairing.ts'
+import { hasLessFree } from '../../observation/history/disk-trend.ts'
 import { CANNOT_WRITE, LACKS_FOLDER } from '../../vm/disks-folder.ts'
 import type { Pull } from '../images/store/downloads.ts'
 import type { Retention } from '../images/store/retention.ts'
@@ -178,10 +179,7 @@ function forHost(ports: Ports, deps: Dependencies) {
   const whyNoDisk = (host: PeerId): Reason | undefined => {
     const sample = host === self ? undefined : deps.observation().sample(host)?.sample
     if (sample?.unknownDisksFolder !== undefined) return because('no-folder', LACKS_FOLDER)
-    // A host that cannot measure its disk reports a size of 0.
-    const { diskFreeBytes = 0, diskTotalBytes = 0 } = sample ?? {}
-    if (diskTotalBytes > 0 && diskFreeBytes < STANDBY_FREE_BYTES_MIN)
-      return because('disk-full', 'has a full disk')
+    if (hasLessFree(sample, STANDBY_FREE_BYTES_MIN)) return because('disk-full', 'has a full disk')
     return sample?.writeFault && because('unwritable', CANNOT_WRITE)
   }
   const whyAway = (host: PeerId): Reason | undefined => {

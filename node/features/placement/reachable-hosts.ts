@@ -3,7 +3,6 @@
  * reachability.
  */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import type { Sample } from '../../../protocols/telemetry/messages.ts'
 import type { Host } from '../../placement/filters.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
 import { portsOf, whyPortTaken } from '../../placement/taken-ports.ts'
@@ -11,7 +10,7 @@ import { refusesVms } from '../../state/mesh.ts'
 import type { AbilitiesByHost } from './host-abilities.ts'
 import { rttMsOf } from './round-trips.ts'
 import { whyResting, abilitiesAsleep } from '../../state/sleep.ts'
-import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
+import { DISK_ALARMS, hasLessFree } from '../../observation/history/disk-trend.ts'
 import { withSiteArchs } from '../../placement/architectures.ts'
 import type { Context } from './context.ts'
 import { whyNotServing } from '../../observation/host-status.ts'
@@ -41,15 +40,12 @@ export function hostsWithoutLoad(
   )
 }
 
-const hasFullDisk = (sample: Sample | undefined): boolean =>
-  sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < DISK_ALARMS.fullBytes
-
 const asSeen = (context: Context, hosts: readonly Host[], learnt?: AbilitiesByHost): Host[] =>
   withSiteArchs(
     hosts.map((host) => {
       const why = unavailable(context, host.id)
       const sample = context.observation.sample(host.id)?.sample
-      const isDiskFull = hasFullDisk(sample)
+      const isDiskFull = hasLessFree(sample, DISK_ALARMS.fullBytes)
       const cannotWrite = sample?.writeFault !== undefined
       const lacksFolder = sample?.unknownDisksFolder !== undefined
       const criticalCheck = sample?.failedChecks?.find(({ state }) => state === 'critical')?.name

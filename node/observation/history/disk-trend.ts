@@ -49,3 +49,9 @@ export const DISK_ALARMS = {
   freeBytesMin: 2 * 1024 ** 3,
   dueMs: 4 * 86_400_000,
 } as const
+
+/** Whether a host has reported less free space than `bytes`. A host that cannot measure its disk reports a size of 0. */
+export const hasLessFree = (
+  sample: { readonly diskFreeBytes: number; readonly diskTotalBytes: number } | undefined,
+  bytes: number,
+): boolean => sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < bytes

@@ -21,6 +21,7 @@ import { refuse } from '../../../../protocols/outcome.ts'
 import { type Arming, compareArmings } from '../../../../protocols/pairs.ts'
 import { attempt, parallel, poll, type Routine, spawn } from '../../../base/routine.ts'
 import { shortened } from '../../../base/text.ts'
+import { hasLessFree } from '../../../observation/history/disk-trend.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import { type Armed, armedAt, armedIn } from '../../../state/site-leases.ts'
 import { memory } from '../../../toolkit/feature.ts'
@@ -28,6 +29,7 @@ import { type Job, type JobResult, startJob } from '../../../toolkit/jobs/runner
 import { catchUp } from '../../../toolkit/logs.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { claimMachine } from '../../../toolkit/resolver.ts'
+import { CANNOT_WRITE } from '../../../vm/disks-folder.ts'
 import { ownPoint } from '../../points/catalog.ts'
 import type { Holding } from '../../points/host/holdings.ts'
 import { fetchPoint } from '../../points/point-jobs.ts'
@@ -209,14 +211,10 @@ function isArmedAs({ agreement }: Context, armed: Armed): boolean {
  * still tried on a disk that is almost full.
  */
 function whyDiskUnfit({ config, observation }: Context): Reason | undefined {
-  const {
-    diskFreeBytes = 0,
-    diskTotalBytes = 0,
-    writeFault,
-  } = observation.sample(config.identity.peer)?.sample ?? {}
-  if (diskTotalBytes > 0 && diskFreeBytes < SITE_ARM_FREE_BYTES)
+  const sample = observation.sample(config.identity.peer)?.sample
+  if (hasLessFree(sample, SITE_ARM_FREE_BYTES))
     return because('disk-full', `has less than ${size(SITE_ARM_FREE_BYTES)} free on its disk`)
-  return writeFault && because('unwritable', 'cannot write to its disk')
+  return sample?.writeFault && because('unwritable', CANNOT_WRITE)
 }
 
 const mayTake = (context: Context, armed: Armed): boolean =>

@@ -7,10 +7,10 @@ import {
   type Known,
   type OverdueTakeover,
   placeOf,
-  placesOf,
   row,
   sentence,
   timeOf,
+  vmsThat,
 } from './row.ts'
 
 export const TAKEOVER_ROWS = {
@@ -18,10 +18,7 @@ export const TAKEOVER_ROWS = {
     level: 'act',
     isApart: true,
     of: ({ overdueTakeovers = [] }) => overdueTakeovers,
-    title: (vms) =>
-      vms.length === 1
-        ? `${vms[0].name} at ${vms[0].site} has not been taken over`
-        : `${vms.length} VMs have not been taken over: ${placesOf(vms)}`,
+    title: vmsThat('has not been taken over', 'have not been taken over'),
     text: ([vm], known) =>
       `${vm.name} is armed and its host does not answer, so its guest is frozen or off. ${whyNotStarted(vm, known)}`,
     since: ({ silentSinceMs }) => silentSinceMs,
@@ -33,7 +30,10 @@ export const TAKEOVER_ROWS = {
   }),
 }
 
-/** @param armed The armings in the mesh's log. A VM's own report may be older than its disarming. */
+/**
+ * Returns the armed VMs whose hosts have been silent for too long.
+ * @param armed The armings in the mesh's log. A VM's own report may be older than its disarming.
+ */
 export function findOverdueTakeovers(armed: readonly Armed[], known: Known): OverdueTakeover[] {
   const { nowMs, peers, status, vms } = known
   // A peer that hears no leader of the mesh cannot tell whether a VM has been taken over.
@@ -48,7 +48,10 @@ export function findOverdueTakeovers(armed: readonly Armed[], known: Known): Ove
   })
 }
 
-/** Only the holder has the jobs of its attempts, so only its text has their error. */
+/**
+ * Describes why the holder has not started a VM. The error of the last attempt is known only on the holder, because
+ * other peers do not have the holder's jobs.
+ */
 function whyNotStarted({ holder, name, silentSinceMs }: OverdueTakeover, known: Known): string {
   const who = `The holder of its replica, ${placeOf(holder)},`
   if (isOut(holder)) return `${who} does not answer either.`

@@ -217,7 +217,7 @@ export const row = <C>(made: Row<C>): Row<C> => made
 /** Builds the title of a problem of VMs from a singular and a plural verb phrase. */
 export const vmsThat =
   (one: string, several: string) =>
-  (vms: Cases<VmView>): string =>
+  (vms: Cases<Pick<VmView, 'name' | 'site'>>): string =>
     vms.length === 1
       ? `${vms[0].name} at ${vms[0].site} ${one}`
       : `${vms.length} VMs ${several}: ${placesOf(vms)}`
