@@ -1,6 +1,6 @@
 /** Lists and searches journal folders, which have one hypercore for each boot of a peer. */
 import { createPrivateKey, createPublicKey, hkdfSync, type KeyObject, sign, verify } from 'node:crypto'
-import { readdir } from 'node:fs/promises'
+import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type Hypercore from 'hypercore'
 import { CLOCK_SET_MS } from '../../protocols/dates.ts'
@@ -74,7 +74,9 @@ export async function newestIn(
       await withCore(pathOf(folder, boot), (core) => findNewest(core, search))
     } catch (error) {
       const text = `the journal of boot ${boot} cannot be read: ${describeFailure(failureOf(error))}`
-      search.found.push(truncate({ atMs: 0, kind: 'journal', subject: `boot ${boot}`, text }))
+      // Its entries cannot tell their time, so the time of its folder places the gap among the other events.
+      const atMs = Math.round((await stat(pathOf(folder, boot)).catch(() => undefined))?.mtimeMs ?? 0)
+      search.found.push(truncate({ atMs, kind: 'journal', subject: `boot ${boot}`, text }))
     }
   }
   return search.found.reverse()

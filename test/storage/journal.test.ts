@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { mock } from 'node:test'
 import test, { type ExecutionContext } from 'ava'
 import { JOURNAL_QUEUE_MAX } from '../../protocols/limits.ts'
+import { must } from '../../protocols/outcome.ts'
 import { openJournal, type HypercoreJournal } from '../../storage/hypercore/journal.ts'
 import type { JournalEntry } from '../../storage/journal.ts'
 import { SimJournal } from '../../simulator/journal.ts'
@@ -108,6 +109,8 @@ test('reports a damaged older journal in its place', async (t) => {
   second.append(entry)
   const outcome = await tail(second, 5)
   t.like(outcome, { ok: true, value: [{ kind: 'journal', subject: 'boot 1' }, entry] })
+  const [gap] = must(outcome)
+  t.true(Math.abs(Date.now() - (gap?.atMs ?? 0)) < 60_000, 'the gap has the time of its folder')
 })
 
 test('an open journal reserves little of its disk', async (t) => {
