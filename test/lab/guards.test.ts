@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import { GUARDS } from '../e2e/support.ts'
+import { hasLoops } from '../tier.ts'
 import { SHUT_DOWN, VolatileDisk } from './volatile-disk.ts'
 
 test("skopeo runs only for a test's own registry", (t) => {
@@ -21,8 +22,7 @@ test("skopeo runs only for a test's own registry", (t) => {
   t.like(inspect('docker://registry.invalid/app'), { status: 1, stdout: '' })
 })
 
-const hasLoops = process.getuid?.() === 0 && spawnSync('losetup', ['--find']).status === 0
-const withLoops = hasLoops ? test : test.skip
+const withLoops = hasLoops() ? test : test.skip
 
 withLoops('a power cut stops only a file system that is mounted at its folder', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-guard-'))

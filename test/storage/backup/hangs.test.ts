@@ -1,5 +1,5 @@
 /** Places that hang although they answer reads. In a file of their own, so that this process has one child at a time. */
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
@@ -7,6 +7,7 @@ import { SILENT_PHASE } from '../../../storage/backup/backups.ts'
 import { openBackups } from '../../../storage/backup/peer-backups.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import { realUntil } from '../../contracts/until.ts'
+import { hasLoops } from '../../tier.ts'
 import { newHost, pointOf, TASK } from './support.ts'
 
 /** @returns What ends the hang. */
@@ -39,8 +40,7 @@ test.serial('a stopped process counts as a place that hangs', (t) =>
   ]),
 )
 
-const hasLoops = process.getuid?.() === 0 && spawnSync('losetup', ['--find']).status === 0
-const withLoops = hasLoops ? test.serial : test.serial.skip
+const withLoops = hasLoops() ? test.serial : test.serial.skip
 
 withLoops('a frozen file system counts as a place that hangs', (t) =>
   outlasts(t, (folder) => {
