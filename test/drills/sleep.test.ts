@@ -137,7 +137,9 @@ drill('the busy VM moves once; the load falls, and a host sleeps; a new VM wakes
         kind === 'move' && state === 'done' && toPeer === 'heron' ? [subject] : [],
     )
   await until('a move', async () => (await moved()).length > 0, WAIT_MS)
-  t.regex(await type(mast, 'events'), /busy.*heron.*the VMs of crane .* % of its CPU/)
+  // mast answers from its copy of crane's journal, which is some seconds behind.
+  const reason = /busy.*heron.*the VMs of crane .* % of its CPU/
+  await until('the reason to reach mast', async () => reason.test(await type(mast, 'events')), 30_000)
 
   await type(crane, 'vm pause busy')
   const isAsleep = async (): Promise<boolean> =>
