@@ -3,6 +3,8 @@
  * changed, and then hit by an *upset* that gives it other disks or another host. Every change is combined with every
  * upset, before or after the change has reached the guest, and whether or not the standby has learnt of it.
  */
+import { armedIn } from '../../node/state/site-leases.ts'
+import { SITE_TAKE_OVERDUE_MS } from '../../protocols/limits.ts'
 import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'
 import { OFFICE, PLACES, type Shops, type Vm } from './shops.ts'
@@ -166,6 +168,24 @@ const LOSS_OF_SITE: Readonly<Record<string, Upset>> = {
       const forMs = dice.pick([LOST_MS + 7_000, OUTAGE_MS + 15_000, OUTAGE_MS + 15_000])
       strike(host, dice.pick(['blackout', 'line-down']), forMs)
       await wait(forMs + SETTLING_MS)
+      await type(`site return ${site}`, shops.cluster.host(`${OFFICE}-1`))
+    },
+  },
+  'loss of its site and of the holder, which returns first': {
+    after: ['site-armed'],
+    async act({ shops, strike, type, vm, wait }) {
+      const { host, id, site } = vm()
+      const mesh = host.node?.context.agreement.mesh.state
+      const holder = shops.hostOf(mesh && armedIn(mesh, id)?.holder)
+      const overdueMs = SITE_TAKE_OVERDUE_MS + LOST_MS
+      strike(host, 'blackout', overdueMs + OUTAGE_MS + SETTLING_MS)
+      if (holder !== undefined) strike(holder, 'power-cut', overdueMs + 5_000)
+      await wait(overdueMs)
+      await type(
+        'status',
+        shops.up().find((each) => !shops.away.has(each)),
+      )
+      await wait(OUTAGE_MS + 2 * SETTLING_MS)
       await type(`site return ${site}`, shops.cluster.host(`${OFFICE}-1`))
     },
   },

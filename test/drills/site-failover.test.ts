@@ -5,7 +5,8 @@ import { isAlive, isStopped } from '../../node/base/processes.ts'
 import { type Processes, readProcesses } from '../../node/drivers/common/machine-folder.ts'
 import { poll } from '../../node/drivers/common/waits.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
-import { SITE_TAKE_MS } from '../../protocols/limits.ts'
+import type { ProblemView } from '../../node/rpc/views.ts'
+import { SITE_TAKE_MS, SITE_TAKE_OVERDUE_MS } from '../../protocols/limits.ts'
 import { counted, newest } from '../e2e/guests.ts'
 import { must, type Peer, until } from '../e2e/support.ts'
 import { FROZEN_MS, type Loss, LOST_MS_MAX, ThreeSites } from '../faults/failover/three-sites.ts'
@@ -154,6 +155,24 @@ drill('a site that is cut off cannot end the failover, and says that the VM is s
   t.regex(err, /web is still armed/)
   await sites.takenOver(loss)
   t.deepEqual(await sites.bringBack(loss), { host: mast, holder: crane })
+  t.false(sites.measure(loss).isDoubleRun)
+})
+
+drill('a holder that has lost its room says why, and starts the VM when it has room again', async (t) => {
+  t.timeout(TEST_MS)
+  loss = await sites.lose(await sites.armed(), 'powered off', 0)
+  await typed(t, crane, 'vm create filler --host crane --image base --memory 2GiB --cpus 1')
+  const isOverdue = async (): Promise<boolean> =>
+    (await sites.mesh.ask<ProblemView[]>(crane, 'problems')).some(({ kind }) => kind === 'overdue-takeover')
+  await until('the takeover to be overdue', isOverdue, SITE_TAKE_OVERDUE_MS + WATCH_MS)
+  t.regex(
+    await typed(t, crane, 'status'),
+    /web at hill has not been taken over[^]*failed\s+to\s+start[^]*memory/,
+  )
+  await typed(t, crane, 'vm delete filler --force --yes')
+  await sites.takenOver(loss)
+  t.false(await isOverdue())
+  t.deepEqual(await sites.bringBack(loss), { host: crane, holder: mast })
   t.false(sites.measure(loss).isDoubleRun)
 })
 
