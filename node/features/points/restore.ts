@@ -6,6 +6,7 @@
  *
  * Invariant: the guest runs until all of the point is on its host. After the commit nothing depends on the job.
  */
+import assert from 'node:assert/strict'
 import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { POINTS } from '../../../protocols/features.ts'
@@ -111,12 +112,16 @@ function whyMemoryNotLoaded({ ports }: Context, point: Point, vm: SiteVm): Failu
  * Builds a VM's `origin`, which tells its host to make the disks from a recovery point. It leaves out the point's
  * memory, which fits only the VM that it was saved from.
  */
-export const originOf = (id: string, point: Point & Pick<Origin, 'early'>): Origin => ({
-  id,
-  ...(point.early && { early: true }),
-  lineage: lineageAfter(point),
-  ...attachedTo(withoutMemory(point)),
-})
+export function originOf(id: string, point: Point & Pick<Origin, 'early'>): Origin {
+  // The disks of a point with chains name its last deltas, from which a guest would boot as if they were its disks.
+  assert(point.chains === undefined, 'a point is resolved before disks are made from it')
+  return {
+    id,
+    ...(point.early && { early: true }),
+    lineage: lineageAfter(point),
+    ...attachedTo(withoutMemory(point)),
+  }
+}
 
 type PointStep = { vm: VmId; epoch: Epoch; origin: Origin } & (
   | { kind: 'vm-restore' }

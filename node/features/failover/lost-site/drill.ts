@@ -17,6 +17,7 @@ import { specOf } from '../../../vm/stored-spec.ts'
 import { cleanUpDrill, drillName, passedText, watchDrillVm } from '../../backups/drill.ts'
 import { keepReads } from '../../early-starts/drill-reads.ts'
 import { createFrom } from '../../points/copy.ts'
+import { resolvePoint } from '../../points/point-jobs.ts'
 import type { Plan, Step } from './plan.ts'
 import { Report } from './report.ts'
 import type { Context } from '../context.ts'
@@ -25,17 +26,21 @@ export function* drillSite(context: Context, job: Job, plan: Plan): Routine<JobR
   const report = new Report(context, job, plan)
   const checking: Branch<void>[] = []
   for (const step of plan.steps) {
-    const { point, vm } = step
-    // A long name is replaced by the VM's id, because `drillName` truncates names and two of them may begin alike.
-    const as = drillName({ id: job.id, subject: vm.as.length > 32 ? ulidOfVm(vm.id).toLowerCase() : vm.as })
-    const clone = { as, isDrill: true, isolated: true, start: true, host: vm.toId }
-    const created = yield* attempt(createFrom(context, job, point, clone))
+    const created = yield* attempt(createClone(context, job, step))
     if (created.ok) checking.push(yield* spawn(checkClone(context, job, report, step, created.value.id)))
-    else report.add(vm, created)
+    else report.add(step.vm, created)
   }
   for (const branch of checking) yield* branch.join()
   yield* cleanUpDrill(context, job)
   return report.conclude()
+}
+
+function* createClone(context: Context, job: Job, { found, vm }: Step): Routine<{ id: string }> {
+  const point = yield* resolvePoint(context, job, found)
+  // A long name is replaced by the VM's id, because `drillName` truncates names and two of them may begin alike.
+  const as = drillName({ id: job.id, subject: vm.as.length > 32 ? ulidOfVm(vm.id).toLowerCase() : vm.as })
+  const clone = { as, isDrill: true, isolated: true, start: true, host: vm.toId }
+  return yield* createFrom(context, job, point, clone)
 }
 
 function* checkClone(context: Context, job: Job, report: Report, { point, vm }: Step, id: string): Routine {

@@ -28,7 +28,7 @@ import { withBridges } from '../../moves/host/bridge-map.ts'
 import { learnAbilities } from '../../placement/host-abilities.ts'
 import { reachableHosts } from '../../placement/reachable-hosts.ts'
 import { findSleeper } from '../../placement/sleep-placement.ts'
-import { choose, findPoints, ownPoint, readPoint, viewing } from '../../points/catalog.ts'
+import { choose, findPoints, type Found, ownPoint, readPoint, viewing } from '../../points/catalog.ts'
 import type { Holding } from '../../points/host/holdings.ts'
 import { findSite } from '../../../toolkit/ask-site.ts'
 import { whyUnsupported } from '../../points/point-jobs.ts'
@@ -47,13 +47,19 @@ export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
   readonly host: PeerId | undefined
 }
 /** A VM that can be recovered, with its recovery point and its new spec. */
-export type Step = { readonly vm: VmRecovery; readonly point: Point; readonly spec: string }
+export type Step = {
+  readonly vm: VmRecovery
+  /** The point as its holder stores it, which may be as deltas. `resolvePoint` turns `found` into its disks. */
+  readonly point: Point
+  readonly found: Found
+  readonly spec: string
+}
 export type Plan = { readonly view: RecoveryPlan; readonly steps: readonly Step[]; readonly first?: Failure }
 
 type Replica = {
   readonly point: Point
+  readonly found: Found
   readonly view: PointView
-  readonly holders: readonly PeerId[]
   readonly sealed: string | undefined
 }
 type Candidate = KnownVm & Replica & { readonly spec: string }
@@ -109,7 +115,8 @@ function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Ro
   const view = viewing(context, catalog)(newest)
   if (!drill) yield* checkNoTwinRuns(context, vm)
   const holders = newest.holders.map(({ peer }) => peer)
-  return { point, view, holders, sealed: vm.start ? yield* whySealed(context, point, holders) : undefined }
+  const sealed = vm.start ? yield* whySealed(context, point, holders) : undefined
+  return { point, found: newest, view, sealed }
 }
 
 type Findings = {
@@ -143,7 +150,8 @@ export function* planFromOwnReplicas(
       isGone: false,
     }
     const sealed = yield* whySealed(context, point, [host])
-    return { ...known, point, view: view(ownPoint(context, holding)), holders: [host], sealed }
+    const found = ownPoint(context, holding)
+    return { ...known, point, found, view: view(found), sealed }
   })
   const order = { site: findSite(context, site), host, drill: isTrial, bridges: undefined }
   return yield* placeAll(context, order, ready, reachableHosts(context), undefined)
@@ -171,7 +179,8 @@ function* placeAll(
   const site = { ...agreement.site.state, vms: { ...agreement.site.state.vms } }
   const mesh = { ...agreement.mesh.state, homes: { ...agreement.mesh.state.homes } }
   const allowed = hosts.filter((host) => host.id === (order.host ?? host.id))
-  function* stepOf({ holders, id, name, point, sealed, start, view, ...stored }: Candidate): Routine<Step> {
+  function* stepOf({ found, id, name, point, sealed, start, view, ...stored }: Candidate): Routine<Step> {
+    const holders = found.holders.map(({ peer }) => peer)
     const as = names.get(name) ?? name
     const { devices, ...old } = specOf(stored)
     const spec = writeSpec({
@@ -193,7 +202,7 @@ function* placeAll(
     // Secrets that cannot be opened fail only a drill. A real recovery goes ahead, because `vm seal` needs the VM at a
     // site that answers.
     if (sealed !== undefined && order.drill)
-      return { vm: { ...vm, state: 'impossible', why: sealed }, point, spec }
+      return { vm: { ...vm, state: 'impossible', why: sealed }, point, found, spec }
     const record = { id, name: as, spec, disks: point.disks, wanted: start ? 'running' : 'stopped' } as const
     const followers = boundTo(record, ready).filter((each) => site.vms[each.id] === undefined)
     const placeOn = (some: readonly Host[]): Outcome<PeerId> =>
@@ -205,7 +214,12 @@ function* placeAll(
     const placed = placeOn(yield* withoutUnableHosts(context, record, allowed, best, order.drill))
     if (!placed.ok) {
       const causes = placed.failure.code === 'NO_HOST' ? placed.failure.causes : []
-      return { vm: { ...vm, state: 'impossible', why: describeFailure(placed.failure), causes }, point, spec }
+      return {
+        vm: { ...vm, state: 'impossible', why: describeFailure(placed.failure), causes },
+        point,
+        found,
+        spec,
+      }
     }
     const host = placed.value
     mesh.homes[id] = { site: config.identity.site, epoch: point.epoch }
@@ -216,7 +230,12 @@ function* placeAll(
     ]
       .filter(Boolean)
       .join('; ')
-    return { vm: { ...vm, state: 'ready', why, to: uniqueNameOf(context, host), toId: host }, point, spec }
+    return {
+      vm: { ...vm, state: 'ready', why, to: uniqueNameOf(context, host), toId: host },
+      point,
+      found,
+      spec,
+    }
   }
   const planned: Step[] = []
   for (const candidate of inStartOrder(ready)) planned.push(yield* stepOf(candidate))

@@ -154,6 +154,21 @@ function refuseResolves(mesh: DeltaMesh, at: string): void {
     done(failed({ code: 'DISK_FULL', path: 'chunks' }))
 }
 
+test('a drill of the site boots the disks that a replica of deltas stands for', (t) => {
+  const mesh = new DeltaMesh()
+  mesh.write(3, 1)
+  mesh.untilReplicated()
+  must(mesh.typed('bb-1', 'site.recover', { name: 'aa', to: 'bb', drill: true }))
+  const clone = () => Object.values(mesh.context('bb-1').agreement.site.state.vms)[0]
+  mesh.until('the drill has a clone', () => clone() !== undefined)
+  const disks = clone()?.disks
+  const point = mesh
+    .context('bb-1')
+    .points.holdings.of(mesh.id)
+    .find((each) => each.point.disks[0]?.image === disks?.[0]?.image)?.point
+  t.deepEqual(disks, mesh.resolved(point as Point)[0].disks)
+})
+
 test('the new host of a VM resolves a replica whose holder has no room for that', (t) => {
   const mesh = new DeltaMesh('1h', 3)
   const count = mesh.count(mesh.id)
