@@ -13,6 +13,9 @@ import type { Shops, Vm } from '../shops.ts'
  */
 const BY_TAKEOVER = /^(host|disks|volume )/
 
+/** The properties of a fleet's VM that a failover takes from the recovery point. */
+const HARDWARE = /^(cpus|memoryMiB)$/
+
 /** The time that hosts get to report their records once all of them follow the same generation of a recovered log. */
 const REPORTS_MS = 20_000
 
@@ -21,6 +24,8 @@ export class Changes {
   readonly #orders: Orders
   readonly #flag: Flag
   readonly #last = new Map<string, { readonly vm: Vm; readonly aspects: Aspects }>()
+  /** The properties that each VM had before it last changed its host together with its disks, as in a failover. */
+  readonly #beforeFailover = new Map<string, Aspects>()
   readonly #takenOver = new Set<string>()
   /** The time at which each VM's wanted power state last changed in its site's log. */
   readonly #wantedMs = new Map<string, number>()
@@ -50,6 +55,8 @@ export class Changes {
       this.#last.set(vm.id, { vm, aspects })
       if (before?.vm.record.wanted !== vm.record.wanted) this.#noteWanted(vm)
       if (before === undefined || this.#isExempt(before.vm)) continue
+      if (before.vm.host !== vm.host && before.vm.record.origin?.id !== vm.record.origin?.id)
+        this.#beforeFailover.set(vm.id, before.aspects)
       for (const key of Object.keys({ ...before.aspects, ...aspects })) {
         const from = before.aspects[key] ?? ''
         const to = aspects[key] ?? ''
@@ -119,6 +126,8 @@ export class Changes {
       this.#takenOver.add(vm.id)
       if (BY_TAKEOVER.test(key)) return true
     }
+    // A fleet updates a VM again whose failover has brought back older hardware.
+    if (vm.isOfFleet && HARDWARE.test(key) && this.#beforeFailover.get(vm.id)?.[key] === value) return true
     // A VM that has stayed off after a reboot, for lack of `autostart`, arrives from a move as stopped.
     if (
       key === 'wanted' &&

@@ -96,7 +96,9 @@ function whyUnprotected(shops: Shops, vm: Vm): string | undefined {
     // With a synchronous copy, a replica holder in the VM's own site only names the preferred standby.
     if (rpo === '0' && hosts[0]?.terms.site === vm.site) continue
     // Replication turns round when a VM arrives where its replica was, so a former home may hold that replica.
-    const mayBeTurned = vm.formerHost !== undefined && hosts[0]?.terms.site === vm.site
+    // A VM that was deleted at its old site before it was recovered here has no former host, but a later home.
+    const hasArrived = vm.formerHost !== undefined || record.epoch[1] > 1
+    const mayBeTurned = hasArrived && hosts[0]?.terms.site === vm.site
     const held = (mayBeTurned ? shops.cluster.hosts : hosts).flatMap((each) =>
       each === host
         ? []

@@ -89,7 +89,11 @@ export class Results {
   }
 
   died(host: SimHost): void {
-    for (const [id, { holders }] of this.#points) if (holders.includes(host)) this.#points.delete(id)
+    // A host that leaves hands its points to another host of its site.
+    const hasInherited = (vm: Vm, id: string): boolean =>
+      host.node?.context.points.holdings.find({ vm: vm.id, id })?.role === 'own'
+    for (const [id, { holders, vm }] of this.#points)
+      if (holders.includes(host) || hasInherited(vm, id)) this.#points.delete(id)
   }
 
   end(): void {
