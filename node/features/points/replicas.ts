@@ -6,7 +6,7 @@ import { waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
 import { homeOf } from '../../state/mesh.ts'
-import { find, PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
+import { find, findVm, PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
 import { misdatedPoints } from './choice-by-date.ts'
 import { demandProof, PROOFS } from './proofs.ts'
 import type { Context, Handlers } from './context.ts'
@@ -63,13 +63,16 @@ const viewsOf = (context: Context): ReplicaView[] =>
     .flatMap((points) => (points.length > 0 ? [viewOf(context, points)] : []))
 
 /** @param points The replicas of one VM. The list must not be empty. */
-function viewOf({ agreement: { mesh } }: Context, points: readonly Point[]): ReplicaView {
+function viewOf(context: Context, points: readonly Point[]): ReplicaView {
+  const { mesh } = context.agreement
   const oldest = points[0] as Point
   const { atMs, name, vm } = points.at(-1) as Point
   const { site } = homeOf(mesh.state, vm)
+  // A VM that still exists is listed under its current name, because another VM may have the name in its points by now.
+  const present = findVm(context, vm)
   return {
     vm,
-    name,
+    name: present.ok ? present.value.name : name,
     site: mesh.state.sites[site]?.name ?? site,
     points: points.length,
     oldest: new Date(oldest.atMs).toISOString(),

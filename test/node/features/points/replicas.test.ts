@@ -152,6 +152,21 @@ long('a flood of points with a short rule and false times ends no earlier replic
     mesh.done('bb-1', 'vm.copy', { name: 'aa/web', as: `old-${point.number}`, point: point.id })
 })
 
+test('the replicas of a renamed VM are not deleted under its old name, which another VM may have', (t) => {
+  const mesh = new PointMesh(SITES)
+  const id = mesh.running('web', 'aa-1')
+  protect(mesh, { replicas: ['bb-1'], rpo: '1h' })
+  mesh.until('a replica arrives', () => held(mesh, id).length > 0)
+  mesh.value('aa-1', 'vm.set', { name: 'web', changes: { name: 'shop' }, dryRun: false })
+  mesh.until(
+    'the holder knows the name',
+    () => mesh.typed('bb-1', 'replica.delete', { name: 'shop', dryRun: true }).ok,
+  )
+  t.is(held(mesh, id).at(-1)?.point.name, 'web')
+  t.like(mesh.typed('bb-1', 'replica.delete', { name: 'aa/web' }), { failure: { code: 'NOT_FOUND' } })
+  t.like(mesh.value('bb-1', 'replica.delete', { name: 'aa/shop' }), { vm: id, name: 'shop' })
+})
+
 long('a VM that is off is not late, also after a cut, a reboot and its start', (t) => {
   const mesh = new PointMesh(SITES)
   const id = mesh.running('web', 'aa-1')
