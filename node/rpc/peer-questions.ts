@@ -286,6 +286,8 @@ export const PEER_QUESTIONS = {
     }),
     askers: 'mesh',
   },
+  /** Tells whether a job of this peer is bringing back a VM with the same machine identity as the VM with this id. */
+  'vm.claimed': { params: named, answer: z.object({ isClaimed: z.boolean() }), askers: 'mesh' },
   /** Lists a page of the VMs of this host or site, for VMs that gossip leaves out. */
   'vm.page': {
     params: z.strictObject({

@@ -12,17 +12,15 @@ import { compareHomes, type Epoch } from '../../protocols/epoch.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { refuse } from '../../protocols/outcome.ts'
-import { attempt, parallel, poll, type Routine, within } from '../base/routine.ts'
+import { attempt, parallel, type Routine, within } from '../base/routine.ts'
 import type { FoundVm } from '../rpc/call.ts'
 import type { Answer } from '../rpc/operations.ts'
 import { siteGroupOf } from '../state/genesis.ts'
 import { homeOf } from '../state/mesh.ts'
-import { isSameMachine, machineOf } from '../vm/twins.ts'
+import { isSameMachine } from '../vm/twins.ts'
 import { movesHome } from './arriving-vms.ts'
 import { askSite, type Site, sitesWithPeers } from './ask-site.ts'
 import type { Context } from './context.ts'
-import { memory } from './feature.ts'
-import type { Job } from './jobs/runner.ts'
 import { catchUp } from './logs.ts'
 import { find, findVm, fullNameOf, isHostLost, reportedVms, splitName } from './lookup.ts'
 
@@ -170,30 +168,6 @@ export function* checkNoTwinRuns(
     ({ id, isActive, siteId }) => isActive && (id !== vm.id || (hasLeft && siteId === home.site)),
   )
   if (twin !== undefined) refuse({ code: 'TWIN_RUNS', vm: vm.name, twin: fullNameOf(twin) })
-}
-
-/** The machine identities of the lost VMs that jobs of this peer are bringing back. */
-const claimedAt = memory(() => new Set<string>())
-/**
- * The longest wait for another job that is bringing back a VM with the same machine identity. By then that job has
- * recorded its VM, and only waits for the VM to start.
- */
-const CLAIM_MS = 30_000
-
-/**
- * Checks, for a job that brings a machine back, that no VM with the same machine identity runs (`checkNoTwinRuns`). Two
- * such jobs of this peer would both pass the check, so they take turns.
- */
-export function* claimMachine(
-  context: Context,
-  job: Pick<Job, 'atEnd'>,
-  vm: Parameters<typeof checkNoTwinRuns>[1],
-): Routine {
-  const claimed = claimedAt(context)
-  const machine = machineOf(vm.id)
-  if (yield* poll(CLAIM_MS, () => !claimed.has(machine) && claimed.add(machine)))
-    job.atEnd(() => claimed.delete(machine))
-  yield* checkNoTwinRuns(context, vm)
 }
 
 function twinsIn(context: Context, { answer, site }: Reply, vm: VmId): Twin[] {

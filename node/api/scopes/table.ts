@@ -275,7 +275,7 @@ export const RULES: readonly Rule[] = [
 
   // The remaining rules are for requests that peers send to each other.
   everyPeer(['raft.read', 'raft.electable', 'raft.kept', 'digests.read', 'digests.fresh'], []),
-  everyPeer(['vm.find', 'vm.page', 'early.awaited'], []),
+  everyPeer(['vm.find', 'vm.claimed', 'vm.page', 'early.awaited'], []),
   trying(
     ['move.check', 'move.check-host', 'move.cost', 'secrets.check', 'image.vouch', 'failover.check'],
     [],

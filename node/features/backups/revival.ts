@@ -14,7 +14,7 @@ import { askSite, type Site } from '../../toolkit/ask-site.ts'
 import { awaitJob } from '../../toolkit/jobs/remote-job.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
-import { claimMachine } from '../../toolkit/resolver.ts'
+import { claimMachine } from '../../toolkit/machine-claims.ts'
 import { revivedSpec } from '../../vm/revived-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
@@ -48,12 +48,10 @@ export function* reviveAt(
 
 export const BACKUP_REVIVAL = {
   *'backup.revive'(context, { params: { holder, point, start } }) {
-    const { name, vm: id } = point
+    const { name } = point
     refuseIf(whyNotRestored(context, point) ?? whyNotNamed(context, name))
     const started = yield* startJob(context, { kind: 'backup-restore', subject: name }, function* (job) {
       yield* pullPoint(context, job, point, [holder])
-      // Checks that the VM does not already run, because another command may have brought it back during the download.
-      yield* claimMachine(context, job, { id, name })
       return yield* reviveHere(context, job, point, start)
     })
     return { ...started, peer: context.config.identity.peer }
@@ -61,6 +59,8 @@ export const BACKUP_REVIVAL = {
 } satisfies Handlers
 
 function* reviveHere(context: Context, job: Job, point: Point, start: boolean): Routine<JobResult> {
+  // Checks that the VM does not already run, because another command may have brought it back meanwhile.
+  yield* claimMachine(context, job, { id: point.vm, name: point.name })
   const { dropped, spec } = specHere(context, point)
   const twin = { as: point.name, isolated: false, isTwin: true, start }
   const { id, on, renamed } = yield* createFrom(context, job, point, twin, spec)

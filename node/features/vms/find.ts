@@ -6,6 +6,7 @@ import type { VmId } from '../../../protocols/ids.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
 import { generationOf, silentIn } from '../../state/recovery.ts'
 import { find, isHostLost, nameOfPeer } from '../../toolkit/lookup.ts'
+import { isClaimed } from '../../toolkit/machine-claims.ts'
 import { catchUpBriefly } from '../../toolkit/resolver.ts'
 import { isSameMachine } from '../../vm/twins.ts'
 import type { Context, Handlers } from './context.ts'
@@ -30,6 +31,8 @@ export const VM_SEARCH = {
     }
     return { ...(found.ok && { vm: found.value }), ...machine, isStale: !isCurrent }
   },
+
+  'vm.claimed': (context, { params: { name } }) => ({ isClaimed: isClaimed(context, name) }),
 } satisfies Handlers
 
 /**

@@ -1,5 +1,6 @@
 /** Names and twins of VMs while one of three sites is silent. */
 import test from 'ava'
+import { OPERATIONS } from '../../../node/rpc/operations.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { PointMesh } from '../features/points/support.ts'
@@ -71,4 +72,21 @@ test('neither site recover nor a second failover starts a VM beside its fork', (
   mesh.run(10_000)
   t.like(mesh.typed('bb-1', 'vm.start', { name: 'spare' }), { failure: { code: 'TWIN_RUNS', twin: 'cc/db' } })
   t.true(mesh.typed('bb-1', 'vm.start', { name: 'spare', force: true }).ok)
+})
+
+test('two sites that fork one lost VM at the same moment start it once', (t) => {
+  const mesh = threeSites()
+  const spec = { ...specNamed('db'), protect: { replicas: ['bb', 'cc'], rpo: '15s' } }
+  t.true(mesh.typed('aa-1', 'vm.create', { spec, start: true }).ok)
+  mesh.run(30_000)
+  mesh.host('aa-1').cutPower()
+  mesh.run(60_000)
+  for (const to of ['bb', 'cc'])
+    mesh.ask(
+      `${to}-1`,
+      'vm.failover',
+      OPERATIONS['vm.failover'].params.parse({ name: 'aa/db', as: 'spare', to }) as object,
+    )
+  mesh.run(40_000)
+  t.is(mesh.guests().length, 1)
 })
