@@ -3,7 +3,16 @@
  * QEMU, or the start of a program. The guest writes between steps. What was acknowledged goes to standard output, a line of JSON each.
  */
 import childProcess, { execFileSync } from 'node:child_process'
-import { closeSync, fsyncSync, openSync, readdirSync, rmSync, statfsSync, writeSync } from 'node:fs'
+import {
+  closeSync,
+  fsyncSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  writeSync,
+} from 'node:fs'
 import promises from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
@@ -64,7 +73,9 @@ function strike(): void {
         // It was renamed meanwhile.
       }
   execFileSync('perl', ['-e', SHUT_DOWN, folder])
-  process.kill(process.pid, 'SIGKILL')
+  // The process that writes a base outlives a peer, but not a power cut. It would keep the file system busy.
+  const children = readFileSync(`/proc/self/task/${process.pid}/children`, 'latin1').match(/\d+/g) ?? []
+  for (const pid of [...children, process.pid]) process.kill(Number(pid), 'SIGKILL')
 }
 
 async function step(): Promise<void> {
