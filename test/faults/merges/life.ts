@@ -73,9 +73,14 @@ function strike(): void {
         // It was renamed meanwhile.
       }
   execFileSync('perl', ['-e', SHUT_DOWN, folder])
-  // The process that writes a base outlives a peer, but not a power cut. It would keep the file system busy.
+  endChildren()
+  process.kill(process.pid, 'SIGKILL')
+}
+
+/** The process that writes a base outlives its peer by a minute, and would keep the file system busy. */
+function endChildren(): void {
   const children = readFileSync(`/proc/self/task/${process.pid}/children`, 'latin1').match(/\d+/g) ?? []
-  for (const pid of [...children, process.pid]) process.kill(Number(pid), 'SIGKILL')
+  for (const pid of children) process.kill(Number(pid), 'SIGKILL')
 }
 
 async function step(): Promise<void> {
@@ -150,4 +155,5 @@ isCounting = false
 tell({ steps })
 await writing
 await host.close()
+endChildren()
 exit(0)
