@@ -379,7 +379,8 @@ async function readEverything(chain: Chain): Promise<void> {
     const forkSite = sites[round++ % sites.length]
     const others = round > 1 ? await otherNames(chain) : undefined
     const lines = unseen().flatMap(({ vm, ...last }) => {
-      const { site, volume: own } = placeOf(chain, vm, last)
+      const places = placesOf(chain, vm, last)
+      const { site, volume: own } = places[(round - 1) % places.length] ?? last
       const volume = others?.get(`${site}/${own}`) ?? own
       const free = shops.stateOf(site)?.volumes?.find(({ name }) => name === volume)
       const named = shops
@@ -426,16 +427,20 @@ async function otherNames(chain: Chain): Promise<Map<string, string | undefined>
 type VolumeLocation = { readonly site: string; readonly volume: string | undefined }
 
 /**
- * Returns the current site and name of a volume. It may have moved to another site with its VM, been renamed, and been
- * detached there before any guest used it.
+ * Returns the sites and names under which a volume may be now, the most likely first. It may have moved to another site
+ * with its VM, been renamed, and been detached there before any guest used it. The VM may have moved on since.
  */
-function placeOf({ data, shops }: Chain, vm: string, last: VolumeLocation): VolumeLocation {
-  const site = data.siteOf(vm) ?? last.site
+function placesOf({ data, shops }: Chain, vm: string, last: VolumeLocation): VolumeLocation[] {
+  const home = data.siteOf(vm) ?? last.site
   const { volume } = last
   const namesAt = (at: string): string[] => shops.stateOf(at)?.volumes?.map(({ name }) => name) ?? []
-  if (volume === undefined || site === last.site || namesAt(last.site).includes(volume)) return last
-  const found = namesAt(site).find((name) => `${name}-`.startsWith(`${volume}-`))
-  return found === undefined ? last : { site, volume: found }
+  if (volume === undefined || namesAt(last.site).includes(volume)) return [last]
+  const foundAt = (site: string): VolumeLocation[] =>
+    namesAt(site)
+      .filter((name) => site !== last.site && `${name}-`.startsWith(`${volume}-`))
+      .map((name) => ({ site, volume: name }))
+  const [first = last, ...more] = foundAt(home)
+  return [first, ...more, ...shops.sites.filter((site) => site !== home).flatMap(foundAt)]
 }
 
 async function endDrains(chain: Chain): Promise<void> {
