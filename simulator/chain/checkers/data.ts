@@ -242,9 +242,12 @@ export class Data {
       this.#disks.delete(disk)
     // The recovery of a site brings a volume along in the state of its replica, and so does a fork, the new VM that
     // replaces a dead host's VM.
+    const wasHere =
+      this.siteOf(disk.vm) === host.terms.site ||
+      this.#orders.formerVms().some(({ id, site }) => id === disk.vm && site === host.terms.site)
     const hasCome =
       disk.vm === vm ||
-      (disk.site !== host.terms.site && this.siteOf(disk.vm) === host.terms.site) ||
+      (disk.site !== host.terms.site && wasHere) ||
       (isSameMachine(disk.vm, vm) && this.#shops.dead.has(disk.host))
     if (hasCome && this.#mayGoBack(disk.vm, disk.seenMs)) this.#disks.delete(disk)
     return undefined
