@@ -99,6 +99,19 @@ test.serial('copies spread over sites, survive pruning, and follow the number un
   t.false(mesh.host('cc-1').manifests.has(mesh.image))
 })
 
+test.serial('a site keeps its last copy of a named image, although another site has one', async (t) => {
+  const mesh = new Keepers(site('aa'), site('bb'))
+  t.regex(await mesh.type('image pin base --copies 2'), /^0 /)
+  t.regex(await mesh.type('image unpin base'), /^0 /)
+  mesh.run(120_000)
+  t.regex(await mesh.type('image prune --dry-run'), /base .*stays +no other copy is known at this site/)
+  for (const at of ['aa-1', 'bb-1']) await mesh.type('image prune --yes', at)
+  t.deepEqual(
+    ['aa-1', 'bb-1'].map((at) => mesh.host(at).manifests.has(mesh.image)),
+    [true, false],
+  )
+})
+
 test.serial(
   'a pinned image is used by its name after its only host is lost, and after its site is removed',
   async (t) => {

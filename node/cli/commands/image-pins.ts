@@ -92,9 +92,9 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
     summary: 'Delete the images that nothing on this peer uses',
     about:
       'Images in use by a VM, a move, a job or a kept copy stay, and so do pinned ones. An image of this site is deleted only if ' +
-      'another peer has all of it. Interrupted imports are deleted, too, and so are the recovery points that exports, backups, ' +
+      'another peer of the site has all of it. Interrupted imports are deleted, too, and so are the recovery points that exports, backups, ' +
       'clones, standbys, restores and moves have left. Snapshots, the points of a rule and replicas stay.',
-    options: [{ flags: '--force', summary: 'delete the last known copy of an image as well' }, YES, DRY_RUN],
+    options: [{ flags: '--force', summary: "delete the site's last copy of an image as well" }, YES, DRY_RUN],
     examples: [
       ['image prune --dry-run', 'show what would be deleted, and what stays and why'],
       ['image prune --yes', 'without a question, for scripts'],

@@ -7,7 +7,7 @@
  *
  * Invariants (test/node/features/images):
  * - The references are read in the same turn of the event loop in which the manifest is deleted.
- * - An image that must survive is deleted only while another peer holds a complete copy, or with `force`.
+ * - An image that must survive is deleted only while another peer of the site holds a complete copy, or with `force`.
  * - While references may be unknown (a new import has no name yet, a move has not reported its disks), nothing is
  *   deleted.
  * - A crash at any step leaves only garbage, which the next collection deletes.
@@ -87,7 +87,9 @@ export class Pruning {
     const deleting = unreferenced.filter((image) => remoteCopies.beginDeletion(image))
     try {
       const surviving = deleting.filter((image) => mustSurvive.has(image))
-      const remote = yield* remoteCopies.confirm(surviving, facts.otherPeers())
+      // A peer of another site does not know that this site needs the image, so it may delete its own copy at any time.
+      const neighbours = facts.otherPeers().filter((peer) => facts.isOfSite(peer))
+      const remote = yield* remoteCopies.confirm(surviving, neighbours)
       const sizes = yield* measureImages(this.#ports, unreferenced)
       const images = unreferenced.map((id, index): PruneItem => {
         const decision = deleting.includes(id) ? this.#decide(id, remote, force, spare) : BEING_DELETED
@@ -120,7 +122,7 @@ export class Pruning {
     const copy = remote.get(image)
     if (copy !== undefined && clock.nowMs() < copy.untilMs)
       return { drops: true, why: `${facts.peerName(copy.peer)} holds it` }
-    return { drops: force, why: 'no other copy is known' }
+    return { drops: force, why: 'no other copy is known at this site' }
   }
 
   /** Deletes interrupted imports, then chunks that nothing refers to. */

@@ -32,6 +32,7 @@ export type RetentionFacts = {
   whyUnknown(): string | undefined
   /** Returns the peers that may hold an image, the most likely first. */
   otherPeers(): readonly PeerId[]
+  isOfSite(peer: PeerId): boolean
   imageName(image: ImageId): string
   peerName(peer: PeerId): string
 }

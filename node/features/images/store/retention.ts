@@ -316,6 +316,10 @@ export class Retention {
     },
     whyUnknown: () => this.#whyUnknown(),
     otherPeers: () => this.#otherPeers(),
+    isOfSite: (peer) => {
+      const { agreement, site } = this.#sources()
+      return agreement.mesh.state.peers[peer]?.site === site
+    },
     imageName: (image) => {
       const images = allVersions(this.#sources().agreement.site.state.images)
       return images.find((each) => each.image === image)?.name ?? ''

@@ -19,7 +19,7 @@ test('a dry run lists what would be deleted, what stays and why, and deletes not
   const items = run.outcome?.ok === true ? run.outcome.value : []
   const decision = (id: string): unknown =>
     items.filter((each) => each.id === id).map(({ drops, why }) => [drops, why])
-  t.deepEqual(decision(idOf(0)), [[false, 'no other copy is known']])
+  t.deepEqual(decision(idOf(0)), [[false, 'no other copy is known at this site']])
   t.deepEqual(decision(idOf(1)), [[true, 'p1 holds it']])
   t.deepEqual(decision(idOf(2)), [[true, 'nothing refers to it']])
   t.is(host.peer.chunks.bytes(), before)

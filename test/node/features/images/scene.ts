@@ -108,6 +108,7 @@ export class Scene {
       mustSurvive: () => this.named,
       whyUnknown: () => (host as ImageHost).whyUnknown,
       otherPeers: () => this.hosts.map(({ peer: { id } }) => id).filter((id) => id !== peer.id),
+      isOfSite: () => true,
       imageName: () => '',
       peerName: (id) => id,
     }
