@@ -264,6 +264,8 @@ export class SimNetwork {
     const connection = new Connection(this.#wire, from, there)
     this.#connections.add(connection)
     connection.onEnd = () => this.#connections.delete(connection)
+    // A slow dialler learns of its connection late, when the other end may have died.
+    if (!there.life.alive) connection.lose(there, false)
     return connection
   }
 
