@@ -66,7 +66,8 @@ export async function loseHomelab(chain: Chain): Promise<void> {
       ({ next }) => next.join(' ') === `godwit site return ${lost}`,
     )
     if (advice === undefined && round > 0) break
-    if (advice !== undefined) await type(left, advice.next.slice(1).join(' '))
+    // The command also moves VMs that left earlier in the week, and may refuse those. The plot's own VMs are checked below.
+    if (advice !== undefined) await chain.type(hostAt(left), advice.next.slice(1).join(' '))
   }
   // The record of the recovery behind the cut has gone with that side's log, so `site return` does not know that VM.
   if (isCut) {
