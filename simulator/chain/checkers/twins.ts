@@ -12,6 +12,8 @@ import type { Guest, Shops } from '../shops.ts'
  */
 const WAKING_MS = 1_000
 
+const MOVES: ReadonlySet<string> = new Set(['vm move', 'peer drain', 'site evacuate', 'site return'])
+
 export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
   const isWaking = ({ host }: Guest): boolean =>
     shops.world.nowMs - (shops.wokeMs.get(host) ?? -Infinity) <= WAKING_MS
@@ -35,5 +37,5 @@ function isGivenUp(orders: Orders, { host, vm }: Guest): boolean {
   const about = orders.about(vm)
   const forced = about.filter(({ forces }) => forces)
   if (forced.some(({ vms }) => vms.get(vm)?.site === host.terms.site)) return true
-  return forced.length > 0 && about.some(({ command }) => command === 'vm move' || command === 'peer drain')
+  return forced.length > 0 && about.some(({ command }) => MOVES.has(command))
 }
