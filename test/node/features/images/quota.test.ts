@@ -44,6 +44,7 @@ function scene(seed: number, others: readonly Image[], quota: Quota | undefined,
     mustSurvive: () => new Set(),
     whyUnknown: () => host.whyUnknown,
     otherPeers: () => ['p1'],
+    isOfSite: () => true,
     imageName: () => '',
     peerName: (peer) => peer,
   }
