@@ -74,7 +74,7 @@ export async function newestIn(
       await withCore(pathOf(folder, boot), (core) => findNewest(core, search))
     } catch (error) {
       const text = `the journal of boot ${boot} cannot be read: ${describeFailure(failureOf(error))}`
-      // Its entries cannot tell their time, so the time of its folder places the gap among the other events.
+      // An unreadable journal has no entry with a time, so the event that reports it gets the time of its folder.
       const atMs = Math.round((await stat(pathOf(folder, boot)).catch(() => undefined))?.mtimeMs ?? 0)
       search.found.push(truncate({ atMs, kind: 'journal', subject: `boot ${boot}`, text }))
     }
