@@ -23,7 +23,8 @@
  *
  * Messages get lost, so every tick repeats what the current phase waits for.
  */
-import { type DiskState, hasImages, imagesOf } from '../../protocols/disk-state.ts'
+import { isDeepStrictEqual } from 'node:util'
+import type { DiskState } from '../../protocols/disk-state.ts'
 import { type DiskWork, hasAdvanced } from '../../protocols/disk-work.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import {
@@ -99,8 +100,10 @@ export type Source = Costs &
      * event.
      */
     spent?: string | undefined
-    /** The guest's current state. The caller sets `guest`, `machine` and `limit` before each event. */
+    /** The guest's current state. The caller sets `guest`, `started`, `machine` and `limit` before each event. */
     guest: GuestState
+    /** The spec with which the guest was started, if it runs. */
+    started?: string | undefined
     /** The spec of the running machine, if a change to the VM's spec is pending until the guest's next start. */
     machine?: string | undefined
     limit?: Known['limit']
@@ -159,6 +162,8 @@ export type Source = Costs &
     seeds: DiskState
     /** The time at which the capture of the disks for the current pre-copy round began. */
     roundBeganMs?: number | undefined
+    /** The value of `started` at that time. */
+    roundStarted?: string | undefined
     /** The number of the pre-copy round to which `seeds` belong. */
     round: number
     /** This host has restarted, so it does not know yet which images the destination has (`renumberRound`). */
@@ -597,7 +602,7 @@ function request(source: Source): SourceEffect[] {
     case 'copying':
       // A guest that has restarted since `make-ready` has applied its pending spec changes, so it does not match the
       // destination's machine.
-      if (source.guest === 'running' && source.readied !== source.machine)
+      if (hasOtherDisks(source) || (source.guest === 'running' && source.readied !== source.machine))
         return [...recall(source), ...enter(source, 'updating')]
       return [{ kind: 'guest', action: 'send-memory' }]
     case 'promising':
@@ -615,6 +620,13 @@ function request(source: Source): SourceEffect[] {
       return []
   }
 }
+
+/**
+ * Whether the guest has started with another spec since the last pre-copy round began. A start adds, grows and removes
+ * disks, and a live migration carries only the writes to the disks of that round.
+ */
+const hasOtherDisks = ({ roundStarted, started }: Source): boolean =>
+  started !== undefined && started !== roundStarted
 
 const limitOf = ({ bytesPerSecond }: Source): { bytesPerSecond?: number } =>
   bytesPerSecond === undefined ? {} : { bytesPerSecond }
@@ -668,7 +680,8 @@ function enter(source: Source, phase: Phase): SourceEffect[] {
     source.rest = wasPaused ? 'paused' : source.guest === 'asleep' ? undefined : restOf(source)
     source.readied = undefined
   }
-  if (phase === 'updating') source.roundBeganMs = source.nowMs
+  if (phase === 'updating')
+    Object.assign(source, { roundBeganMs: source.nowMs, roundStarted: source.started })
   if (phase === 'readying') {
     Object.assign(source, { rest: restOf(source), readied: source.machine })
     source.attempt++
@@ -754,15 +767,15 @@ function afterRound(source: Source, round: number | undefined): SourceEffect[] {
  */
 function cutOver(source: Source): SourceEffect[] {
   if (source.mayCutOver === false) return enter(source, 'waiting')
-  return (
-    decideMode(source) ??
-    enter(source, source.whyCold === '' && hasMemory(source.guest) ? 'readying' : 'stopping')
-  )
+  const refusal = decideMode(source)
+  if (refusal !== undefined) return refusal
+  if (source.whyCold !== '' || !hasMemory(source.guest)) return enter(source, 'stopping')
+  return enter(source, hasOtherDisks(source) ? 'updating' : 'readying')
 }
 
 function seedAgain(source: Source, images: DiskState): SourceEffect[] {
   const discard = discardSeeds(source, images)
-  const isUnchanged = source.seeds.length === images.length && hasImages(source.seeds, imagesOf(images))
+  const isUnchanged = isDeepStrictEqual(source.seeds, images)
   if (isUnchanged && source.hasLostRounds !== true)
     return source.answer?.isOutdated ? enter(source, 'seeding') : cutOver(source)
   source.seeds = images

@@ -232,6 +232,24 @@ for (const [roundMs, next] of [
     t.is(source.phase, next)
   })
 
+for (const [before, was] of [
+  ['another spec', '{"disks":1}'],
+  ['no guest', undefined],
+])
+  test(`a live move captures the disks again if its last round began with ${before}`, (t) => {
+    const engine = { driver: 'kvm', version: '10.0' }
+    const source: Source = { ...startSource({ ...terms, base: [], engine }), phase: 'seeding', started: was }
+    const answer = (round: number): SourceEffect[] =>
+      stepSource(source, { kind: 'message', message: { kind: 'seeded', m: M, cost, round, whyCold: '' } })
+    stepSource(source, { kind: 'start' })
+    stepSource(source, { kind: 'captured', images })
+    source.started = '{"disks":2}'
+    t.deepEqual(answer(1), [update])
+    const grown = images.map((disk) => ({ ...disk, bytes: 2 * disk.bytes }))
+    stepSource(source, { kind: 'captured', images: grown })
+    t.like(answer(2)[0], { message: { kind: 'make-ready', images: grown } })
+  })
+
 test('a source that was restarted continues after the rounds of its destination', (t) => {
   const source = startSource(terms, { images: undefined })
   t.deepEqual(stepSource(source, seeded(3)), [update])

@@ -201,6 +201,7 @@ export class Outbound {
     if (isPreparing(source) && record?.move?.m === source.m) source.wanted = record.wanted
     source.guest = vms.moving.stateOf(source.vm)
     const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
+    source.started = started
     source.machine = runningSpec(source.spec, started, this.#bridges)
     const engine = this.#deps.drivers.of(source.vm).transfer?.engine(source.vm)
     source.limit = started && whyNeverLive(source.spec, started, engine)
