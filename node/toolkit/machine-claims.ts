@@ -10,6 +10,7 @@
  * on both sides of a cut cannot see each other, and `status` reports their VMs as `running-twins` afterwards.
  */
 import type { VmId } from '../../protocols/ids.ts'
+import { refuse } from '../../protocols/outcome.ts'
 import { attempt, parallel, type Routine, sleep } from '../base/routine.ts'
 import { machineOf } from '../vm/twins.ts'
 import { ask } from './ask.ts'
@@ -20,14 +21,14 @@ import { checkNoTwinRuns, SEARCH_MS } from './resolver.ts'
 
 /** The jobs of this peer that are bringing back a lost VM, by its machine identity. */
 const claimsAt = memory(() => new Map<string, Job>())
-/** The longest wait for another job. By then that job has recorded its VM, and only waits for the VM to start. */
+/** The longest wait for another job. By then that job has usually recorded its VM, and only waits for the VM to start. */
 const CLAIM_MS = 30_000
 /** The longest pause before the next attempt. The pause is random, so that two jobs do not withdraw for each other again. */
 const PAUSE_MS = 2_000
 
 export const isClaimed = (context: Context, vm: VmId): boolean => claimsAt(context).has(machineOf(vm))
 
-/** Waits for a job's turn to bring a machine back, and then fails if a VM with the same machine identity runs. */
+/** Waits for a job's turn to bring a machine back, and fails if a VM with the same machine identity runs or the turn does not come. */
 export function* claimMachine(
   context: Context,
   job: Job,
@@ -41,12 +42,13 @@ export function* claimMachine(
   for (const endMs = clock.nowMs() + CLAIM_MS; clock.nowMs() < endMs;) {
     if (!claims.has(machine)) {
       claims.set(machine, job)
-      if (!(yield* isClaimedElsewhere(context, vm.id))) break
+      if (!(yield* isClaimedElsewhere(context, vm.id))) return yield* checkNoTwinRuns(context, vm)
       withdraw()
     }
     yield* sleep(dice() * PAUSE_MS)
   }
   yield* checkNoTwinRuns(context, vm)
+  refuse({ code: 'BUSY', vm: vm.name, by: 'another job is bringing it back' })
 }
 
 /** A peer that does not answer, or whose release lacks the question, counts as having no claim. */

@@ -155,17 +155,19 @@ export function* resolveMachine(context: Context, vm: VmId, others: readonly VmI
 
 /**
  * Fails while a twin of the VM (a VM with the same machine identity) runs. With `epoch` the VM itself counts too, if it
- * has moved to another site since that epoch.
+ * has moved to another site since that epoch. With `getsNewId` it counts wherever it runs, because no log ends its
+ * guest in favour of a VM with another id.
  */
 export function* checkNoTwinRuns(
   context: Context,
-  vm: { readonly id: VmId; readonly name: string; readonly epoch?: Epoch },
+  vm: { readonly id: VmId; readonly name: string; readonly epoch?: Epoch; readonly getsNewId?: boolean },
 ): Routine {
   const { vms } = yield* resolveMachine(context, vm.id, [])
   const home = homeOf(context.agreement.mesh.state, vm.id)
   const hasLeft = vm.epoch !== undefined && compareHomes(home.epoch, vm.epoch) > 0
   const twin = vms.find(
-    ({ id, isActive, siteId }) => isActive && (id !== vm.id || (hasLeft && siteId === home.site)),
+    ({ id, isActive, siteId }) =>
+      isActive && (id !== vm.id || vm.getsNewId === true || (hasLeft && siteId === home.site)),
   )
   if (twin !== undefined) refuse({ code: 'TWIN_RUNS', vm: vm.name, twin: fullNameOf(twin) })
 }

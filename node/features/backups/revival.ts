@@ -60,7 +60,7 @@ export const BACKUP_REVIVAL = {
 
 function* reviveHere(context: Context, job: Job, point: Point, start: boolean): Routine<JobResult> {
   // Checks that the VM does not already run, because another command may have brought it back meanwhile.
-  yield* claimMachine(context, job, { id: point.vm, name: point.name })
+  yield* claimMachine(context, job, { id: point.vm, name: point.name, getsNewId: true })
   const { dropped, spec } = specHere(context, point)
   const twin = { as: point.name, isolated: false, isTwin: true, start }
   const { id, on, renamed } = yield* createFrom(context, job, point, twin, spec)

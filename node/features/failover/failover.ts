@@ -71,7 +71,12 @@ export const FAILOVER = {
     return yield* startJob(context, { kind: 'failover', subject: found.name }, function* (job) {
       const point = yield* fetchForStart(context, job, found, early)
       // Another command may have brought the VM back during the download.
-      yield* claimMachine(context, job, { id, name: point.name, epoch: point.epoch })
+      yield* claimMachine(context, job, {
+        id,
+        name: point.name,
+        epoch: point.epoch,
+        getsNewId: fork !== undefined,
+      })
       if (fork === undefined) return yield* takeOver(context, job, point)
       return yield* makeFork(context, job, point, fork, start)
     })
@@ -102,6 +107,7 @@ function* takeOver(context: Context, job: Job, point: Point): Routine<JobResult>
 }
 
 function* takeStandbyCopy(context: Context, job: Job, copy: Copy): Routine<JobResult> {
+  yield* claimMachine(context, job, { id: copy.point.vm, name: copy.point.name })
   const vm = yield* secureLostVm(context, job, copy.point)
   const { atMs, id } = copy
   job.phase('starting')

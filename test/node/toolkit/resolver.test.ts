@@ -90,3 +90,23 @@ test('two sites that fork one lost VM at the same moment start it once', (t) => 
   mesh.run(40_000)
   t.is(mesh.guests().length, 1)
 })
+
+test('a restored backup does not start beside the VM itself, which another site has recovered meanwhile', (t) => {
+  const mesh = threeSites()
+  const spec = { ...specNamed('db'), protect: { replicas: ['bb', 'cc'], rpo: '15s' } }
+  const { id } = must(mesh.typed<{ id: string }>('aa-1', 'vm.create', { spec, start: true }))
+  mesh.run(30_000)
+  mesh.host('aa-1').cutPower()
+  mesh.run(60_000)
+  const point = mesh.context('cc-1').points.holdings.of(id).at(-1)?.point
+  mesh.done('bb-1', 'site.recover', { name: 'aa', to: 'bb', force: true })
+  // The restore was planned before the recovery, so only its last step is left.
+  const order = { holder: mesh.host('cc-1').terms.id, point, start: true }
+  const { job } = mesh.value<{ job: string }>('cc-1', 'backup.revive', order)
+  mesh.run(40_000)
+  t.regex(mesh.context('cc-1').jobs.get(job)?.error ?? '', /runs already as bb\/db/)
+  t.deepEqual(
+    mesh.guests().map(({ vm }) => vm),
+    [id],
+  )
+})
