@@ -21,8 +21,9 @@ import type { SiteState } from '../../../state/site.ts'
 import { changedKeys, restoredSpec } from '../../../vm/changed-spec.ts'
 import { diskIn, isGap, slotted } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
+import { isUnder } from '../../../vm/spec-paths.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
-import { baseOf } from './local-changes.ts'
+import { baseOf, isLasting, localChanges, withValuesOf } from './local-changes.ts'
 import { type Entry, pristineDisks, planRollback, settled, unchanged } from './members.ts'
 import type { Placed } from '../../../state/fleet-vms.ts'
 
@@ -58,7 +59,23 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
     const back = planRollback(site, { member: { ...actual, before }, vm }, id)
     if (back.ok) return back.value
   }
-  return settled(actual, 'done')
+  return withLocalChanges(member, { member: actual, vm }, was)
+}
+
+/**
+ * Applies the site's own changes again where a failover has replaced them by the values of its recovery point. They
+ * would otherwise pass for values of that point's revision, and the next update would overwrite them.
+ */
+function withLocalChanges(before: Member, { member, vm }: Placed, was: VmSpec): Entry {
+  const own = specOf(vm)
+  const { atNextStart } = changedKeys(was, own)
+  const lost = localChanges(before, was).filter(({ key }) => isUnder(atNextStart, key) && !isLasting(key))
+  if (lost.length === 0) return settled(member, 'done')
+  const base = writeSpec(withValuesOf(baseOf(before), lost, baseOf(member)))
+  const entry = settled({ ...member, has: { ...member.has, base } }, 'done')
+  // Memory from a snapshot fits only the hardware that the VM had at the snapshot, so that hardware is kept.
+  if (vm.origin?.memory) return entry
+  return { ...entry, change: { ...unchanged(vm), spec: writeSpec(withValuesOf(was, lost, own)) } }
 }
 
 /**

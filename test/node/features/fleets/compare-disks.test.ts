@@ -162,6 +162,18 @@ long('a VM that fails over to a replica of an earlier revision gets the stable o
   t.deepEqual(shops.result(), { ...WITHDRAWN, revision: 2, memoryMiB: 300 })
 })
 
+long('a local change outlasts a failover to a replica of an earlier revision', (t) => {
+  const shops = new Shops(REPLICATED)
+  shops.offer('base', { memory: '300MiB' })
+  shops.reach(() => shops.end === 'stable')
+  t.true(shops.typed(shops.at, 'vm.set', { name: 'bb/till', changes: { cpus: 2 } }).ok)
+  shops.failOver()
+  t.is(specOf(shops.till).memoryMiB, 256)
+  shops.run(2_000)
+  t.deepEqual(shops.result(), { ...WITHDRAWN, revision: 2, memoryMiB: 300, changes: 1 })
+  t.is(specOf(shops.till).cpus, 2)
+})
+
 long('an armed VM that fails over during its checks goes back without the snapshot of its lost host', (t) => {
   const shops = new Shops({ protect: { rpo: '0' }, failover: 'automatic' })
   shops.breakPilot()
