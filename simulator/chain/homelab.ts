@@ -14,6 +14,8 @@ const OUTAGE_MS = 600_000
 /** The most rounds of advice. The first may come before the site is back, and the last finds nothing left to do. */
 const ROUNDS_MAX = 3
 const VM = 'lab'
+/** The exit statuses of a command that has refused all of its VMs, or some of them. */
+const REFUSALS = [4, 7]
 
 export async function loseHomelab(chain: Chain): Promise<void> {
   const { flag, shops, terminals } = chain
@@ -23,9 +25,9 @@ export async function loseHomelab(chain: Chain): Promise<void> {
     sites.filter((site) => shops.up(site).every(({ terms }) => terms.metered !== true)),
   )
   const hostAt = (site: string): SimHost => shops.up(site)[0] as SimHost
-  const type = async (site: string, line: string): Promise<void> => {
+  const type = async (site: string, line: string, allowed: readonly number[] = []): Promise<void> => {
     const { code, err } = await chain.type(hostAt(site), line)
-    if (code !== 0) flag('no way out', site, `${line}: ${err}`)
+    if (code !== 0 && !allowed.includes(code)) flag('no way out', site, `${line}: ${err}`)
   }
   await type(OFFICE, `site grant ${friend} --trusted`)
   shops.grants.add(`${friend} ${OFFICE}`)
@@ -67,7 +69,7 @@ export async function loseHomelab(chain: Chain): Promise<void> {
     )
     if (advice === undefined && round > 0) break
     // The command also moves VMs that left earlier in the week, and may refuse those. The plot's own VMs are checked below.
-    if (advice !== undefined) await chain.type(hostAt(left), advice.next.slice(1).join(' '))
+    if (advice !== undefined) await type(left, advice.next.slice(1).join(' '), REFUSALS)
   }
   // The record of the recovery behind the cut has gone with that side's log, so `site return` does not know that VM.
   if (isCut) {

@@ -24,8 +24,8 @@ export class Changes {
   readonly #orders: Orders
   readonly #flag: Flag
   readonly #last = new Map<string, { readonly vm: Vm; readonly aspects: Aspects }>()
-  /** The properties that each VM had before it last changed its host together with its disks, as in a failover. */
-  readonly #beforeFailover = new Map<string, Aspects>()
+  /** The values that each VM's last failover has replaced, by VM and property, until that property changes again. */
+  readonly #beforeFailover = new Map<string, string>()
   readonly #takenOver = new Set<string>()
   /** The time at which each VM's wanted power state last changed in its site's log. */
   readonly #wantedMs = new Map<string, number>()
@@ -55,13 +55,15 @@ export class Changes {
       this.#last.set(vm.id, { vm, aspects })
       if (before?.vm.record.wanted !== vm.record.wanted) this.#noteWanted(vm)
       if (before === undefined || this.#isExempt(before.vm)) continue
-      if (before.vm.host !== vm.host && before.vm.record.origin?.id !== vm.record.origin?.id)
-        this.#beforeFailover.set(vm.id, before.aspects)
+      const hasFailedOver = before.vm.host !== vm.host && before.vm.record.origin?.id !== vm.record.origin?.id
       for (const key of Object.keys({ ...before.aspects, ...aspects })) {
         const from = before.aspects[key] ?? ''
         const to = aspects[key] ?? ''
-        if (from !== to && !this.#isAllowed(before.vm, vm, key, to))
+        if (from === to) continue
+        if (!this.#isAllowed(before.vm, vm, key, to))
           this.#flag('unasked change', vm.address, `${key} went from "${from}" to "${to}"`)
+        if (hasFailedOver) this.#beforeFailover.set(`${vm.id} ${key}`, from)
+        else this.#beforeFailover.delete(`${vm.id} ${key}`)
       }
     }
     this.#lookedMs = this.#shops.world.nowMs
@@ -127,7 +129,8 @@ export class Changes {
       if (BY_TAKEOVER.test(key)) return true
     }
     // A fleet updates a VM again whose failover has brought back older hardware.
-    if (vm.isOfFleet && HARDWARE.test(key) && this.#beforeFailover.get(vm.id)?.[key] === value) return true
+    if (vm.isOfFleet && HARDWARE.test(key) && this.#beforeFailover.get(`${vm.id} ${key}`) === value)
+      return true
     // A VM that has stayed off after a reboot, for lack of `autostart`, arrives from a move as stopped.
     if (
       key === 'wanted' &&

@@ -45,6 +45,8 @@ type Disk = {
   /** The site that has the disk. It also changes when the disk's VM moves while stopped. */
   site: string
   seenMs: number
+  /** The epoch of the guest that last used the disk. */
+  epoch: Guest['epoch']
   /** The last time at which a guest found this disk's data in a volume of another name. */
   renamedMs?: number
   /** The volume's new name, in the form of `nameOf`, if it was renamed on arrival at another site. */
@@ -187,11 +189,19 @@ export class Data {
   }
 
   #use(guest: Guest, { readOnly, slot, volume }: SlottedDisk): void {
-    const { host, spec, vm } = guest
+    const { epoch, host, spec, vm } = guest
     const content = host.hypervisor.read(vm, slot, CHUNK)
     const found =
       this.#stamps[Number(/^stamp (\d+)/.exec(Buffer.from(content?.subarray(0, 32) ?? []).toString())?.[1])]
-    const here = { vm, name: spec.name, slot, host, site: host.terms.site, seenMs: this.#shops.world.nowMs }
+    const here = {
+      vm,
+      name: spec.name,
+      epoch,
+      slot,
+      host,
+      site: host.terms.site,
+      seenMs: this.#shops.world.nowMs,
+    }
     const known = this.#diskOf(guest, slot, volume, found)
     // A fleet's updates replace the system disk of its VMs, so that disk is not checked.
     const isSystem = slot === 1 && this.#tills.has(vm)
@@ -207,7 +217,7 @@ export class Data {
     const home = this.#homes.get(vm)
     if (home && compareHomes(guest.epoch, home.epoch) < 0) {
       if (known === undefined) return
-      here.site = known.site
+      Object.assign(here, { site: known.site, epoch: known.epoch })
     }
     const disk: Disk = Object.assign(known ?? { volume }, here, { last: known?.last, isLost: false })
     if (known === undefined || !follows(found, known.last)) disk.last = found
@@ -244,7 +254,12 @@ export class Data {
     // replaces a dead host's VM.
     const wasHere =
       this.siteOf(disk.vm) === host.terms.site ||
-      this.#orders.formerVms().some(({ id, site }) => id === disk.vm && site === host.terms.site)
+      this.#orders
+        .formerVms()
+        .some(
+          ({ id, record, site }) =>
+            id === disk.vm && site === host.terms.site && compareHomes(record.epoch, disk.epoch) > 0,
+        )
     const hasCome =
       disk.vm === vm ||
       (disk.site !== host.terms.site && wasHere) ||

@@ -3,7 +3,7 @@
  * machine, with its MAC address.
  */
 import { macOf } from '../../../node/vm/mac.ts'
-import type { Flag, Orders } from '../orders.ts'
+import type { Flag, Order, Orders } from '../orders.ts'
 import type { Guest, Shops } from '../shops.ts'
 
 /**
@@ -12,7 +12,7 @@ import type { Guest, Shops } from '../shops.ts'
  */
 const WAKING_MS = 1_000
 
-const MOVES: ReadonlySet<string> = new Set(['vm move', 'peer drain', 'site evacuate', 'site return'])
+const MOVES: ReadonlySet<string> = new Set(['vm move', 'peer drain', 'site evacuate'])
 
 export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
   const isWaking = ({ host }: Guest): boolean =>
@@ -32,10 +32,12 @@ export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
 const machineOf = ({ spec: { nics }, vm }: Guest): string =>
   nics.length === 0 ? vm : (nics[0]?.mac ?? macOf(vm, 0))
 
-/** Whether an operator has given up the VM at this site, or has moved it here after that. */
+/** Whether an operator has given up the VM at this site, or has moved it here from a site at which it was given up. */
 function isGivenUp(orders: Orders, { host, vm }: Guest): boolean {
   const about = orders.about(vm)
-  const forced = about.filter(({ forces }) => forces)
-  if (forced.some(({ vms }) => vms.get(vm)?.site === host.terms.site)) return true
-  return forced.length > 0 && about.some(({ command }) => MOVES.has(command))
+  const givenUpAt = about.filter(({ forces }) => forces).map(({ vms }) => vms.get(vm)?.site)
+  const isMoved = ({ command, text, vms }: Order): boolean =>
+    givenUpAt.includes(vms.get(vm)?.site) &&
+    (MOVES.has(command) || text.includes(`site return ${host.terms.site}`))
+  return givenUpAt.includes(host.terms.site) || about.some(isMoved)
 }
