@@ -24,6 +24,7 @@ const STAMP_BYTES = 32
 export const stampOn = (disk: Disk): string =>
   Buffer.from(contentAt(disk, COUNTER_CHUNK)?.subarray(0, STAMP_BYTES) ?? [])
     .toString()
+    .replaceAll('\0', '')
     .trim()
 
 export function stamp({ base, written }: Disk, text: string): void {
