@@ -58,6 +58,9 @@ type Options = ChunkStoreOptions & {
 
 type Guest = { readonly process: ChildProcess; readonly orders: Qmp; readonly access: RunningGuest }
 
+/** A merge waits while a base is being written, and the end of that is noticed a second late, or later on a busy machine. */
+const NOTICE_MS = 3_000
+
 export class HeldHost {
   readonly folder: string
   readonly chunks: FileChunkStore
@@ -73,6 +76,8 @@ export class HeldHost {
   readonly #scratch: string
   readonly #guests = new Map<string, Guest>()
   readonly #vms = new Set<string>()
+  /** The time by which the disks have noticed that the last base is written. */
+  #noticedMs = 0
   /** The VM of each point. */
   readonly #owners = new Map<string, string>()
 
@@ -157,6 +162,7 @@ export class HeldHost {
     const [disk] = await toPromise<DiskFile[]>((done) => this.disks.prepare(vm, [{ image, bytes }], done))
     const { path, served } = disk as DiskFile
     await realUntil(() => served === undefined || existsSync(served.base), 600_000)
+    if (served !== undefined) this.#noticedMs = performance.now() + NOTICE_MS
     return path
   }
 
@@ -245,6 +251,7 @@ export class HeldHost {
     // An overlay that has grown since the last look counts as busy.
     for (let idle = 0; idle < 2;)
       if (await this.mergeOnce(...vms)) merges++
+      else if (merges === 0 && performance.now() < this.#noticedMs) await sleep(100)
       else idle++
     return merges
   }
