@@ -26,7 +26,10 @@ import { isWitness, type SiteState } from './site.ts'
 
 /** The state of the mesh, and the id and the state of the VM's site. */
 export type SiteInMesh = { readonly mesh: MeshState; readonly site: string; readonly state: SiteState }
-type Vm = { readonly id: VmId; readonly spec: string }
+/** A VM's record or its grant. Callers pass it as it is, because parsed specs are cached for each such object. */
+type Vm = { readonly spec: string } & ({ readonly id: VmId } | { readonly vm: VmId })
+
+const idOf = (vm: Vm): VmId => ('id' in vm ? vm.id : vm.vm)
 
 export type Turned = {
   readonly rule: Protection
@@ -46,7 +49,7 @@ export function writtenRule({ mesh, site, state }: SiteInMesh, vm: Vm): Protecti
   const own = specOf(vm).protect
   if (own !== undefined) return own
   const here = siteRule(state.protect)
-  const anchor = mesh.formerHomes?.[vm.id]?.anchor
+  const anchor = mesh.formerHomes?.[idOf(vm)]?.anchor
   if (anchor?.isDefault !== true || anchor.site === site) return here
   const brought = protection.safeParse(anchor.rule).data
   if (brought === undefined || isSynchronous(brought)) return here
@@ -60,9 +63,9 @@ export function writtenRule({ mesh, site, state }: SiteInMesh, vm: Vm): Protecti
 
 export function turnedRule(place: SiteInMesh, vm: Vm): Turned {
   const { mesh, site, state } = place
-  const known = mesh.formerHomes?.[vm.id]
+  const known = mesh.formerHomes?.[idOf(vm)]
   const turned = betweenSites(mesh, site, known, writtenRule(place, vm))
-  const record = state.vms[vm.id]
+  const record = state.vms[idOf(vm)]
   const hasArrived = record !== undefined && (record.formerHost ?? known) !== undefined
   return hasArrived ? { ...turned, ...insideSite(place, record, turned.rule) } : turned
 }

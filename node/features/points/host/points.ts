@@ -170,7 +170,7 @@ export class Points {
   #turned(vm: RuledVm): Turned {
     const { agreement, site } = this.#ports
     const place = { mesh: agreement.mesh.state, site, state: agreement.site.state }
-    return turnedRule(place, { id: 'id' in vm ? vm.id : vm.vm, spec: vm.spec })
+    return turnedRule(place, vm)
   }
 
   /** Returns the peers that may get replicas of the VM. */
