@@ -22,9 +22,10 @@ type Lost = { readonly id: VmId; readonly spec: string; readonly wanted: string 
 
 export const START_CHECK = {
   *'failover.start-check'(context, { params: { isDrill, spec, vm } }) {
-    // The start check is told whether this is a recovery drill, because during a drill the original VM still runs, and
-    // may hold its ports on this machine.
-    const lacks = yield* whyNoStartHere(context, { id: vm, spec }, isDrill)
+    // The VM itself may hold its ports on this machine. During a drill it still runs, and a move whose source is lost
+    // may have left a machine here that waits for the guest's memory until the failover ends that move.
+    const isListening = isDrill || context.vms.moving.mayHaveMachine(vm)
+    const lacks = yield* whyNoStartHere(context, { id: vm, spec }, isListening)
     return lacks ? { lacks: sentenceFor(context, lacks), cause: lacks.cause } : {}
   },
 } satisfies Handlers

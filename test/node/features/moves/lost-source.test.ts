@@ -36,6 +36,33 @@ long('a forced failover cancels the move, and the source does not resume it when
   t.deepEqual(mesh.whereRuns(id), ['bb-1'])
 })
 
+for (const to of ['aa-2', 'bb-1'])
+  long(
+    `the machine that waits on ${to} for a lost guest does not keep its own forwarded port from it`,
+    (t) => {
+      const mesh = new PointMesh(
+        ['aa', 'bb', 'cc', 'dd'].map((name) => ({ name, peers: to === 'aa-2' && name === 'aa' ? 3 : 1 })),
+      )
+      for (const host of mesh.cluster.hosts)
+        host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
+      mesh.run(15_000)
+      const nics = [{ kind: 'user', forwards: ['8081:80'] }]
+      const spec = { ...specNamed('db'), nics, protect: { replicas: [to], rpo: '15s' } }
+      const { id } = must(
+        mesh.typed<{ id: string }>('aa-1', 'vm.create', { spec, host: 'aa-1', start: true }),
+      )
+      mesh.run(60_000)
+      must(mesh.typed('aa-1', 'vm.move', { name: 'db', to, mode: 'live' }))
+      mesh.until('its machine waits', () => mesh.host(to).hypervisor.host.guests.has(id))
+      mesh.host('aa-1').cutPower()
+      mesh.run(60_000)
+      if (to === 'aa-2') mesh.done(to, 'vm.failover', { ...FORCED, to })
+      else t.is(mesh.done(to, 'site.recover', { name: 'aa', to: 'bb', force: true })['db.outcome'], 'ok')
+      mesh.run(20_000)
+      t.deepEqual(mesh.whereRuns(id), [to])
+    },
+  )
+
 long('a forced deletion cancels the move of a removed source', (t) => {
   const { id, mesh } = interrupted(5_000, isMarked)
   must(mesh.typed('aa-1', 'peer.remove', { name: 'aa-3', force: true }))
