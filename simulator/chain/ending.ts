@@ -68,6 +68,8 @@ export async function ending(chain: Chain): Promise<void> {
   if (await followAdvice(chain)) await pullPlug(chain)
   await reviveEmptySites(chain)
   await readEverything(chain)
+  // A host that has joined in place of a dead one has begun its own upgrade.
+  await endUpgrades(chain)
   await checkCaughtUp(chain)
   chain.end()
   checkStrangers(chain)
