@@ -33,7 +33,7 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   const { vm } = placed
   const { has, phase } = member
   const own = specOf(vm)
-  const was = text === undefined ? { ...own, disks: baseOf(member).disks } : specOf({ spec: text })
+  const was = text === undefined ? assumedSpec(member, own) : specOf({ spec: text })
   if (isOfRevision(member, was, own, revision)) return { member }
   const actual = withActualRevision(member, was, own, revision ?? UNKNOWN_REVISION)
   if (phase === 'checking' || phase === 'baking') {
@@ -60,6 +60,16 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
     if (back.ok) return back.value
   }
   return withLocalChanges(member, { member: actual, vm }, was)
+}
+
+/**
+ * Returns the spec to compare with a VM whose earlier spec is unknown, such as one that returns from another site. It
+ * has the disks of the fleet's files, except those that an operator has removed.
+ */
+function assumedSpec(member: Member, own: VmSpec): VmSpec {
+  const base = baseOf(member)
+  const kept = slotted(base).filter(({ slot }) => !own.removedDisks?.some((disk) => disk.slot === slot))
+  return { ...own, disks: kept.length < base.disks.length ? kept : base.disks }
 }
 
 /**

@@ -1,9 +1,11 @@
 /** A rollout whose pilot, site bb, is restored, fails over or loses its leader. Site cc is in the second wave. */
 import test from 'ava'
 import { afterReplacement } from '../../../../node/features/fleets/rules/compare-disks.ts'
+import { baseOf } from '../../../../node/features/fleets/rules/local-changes.ts'
 import { fleetAt } from '../../../../node/state/site-fleets.ts'
 import type { SiteVm } from '../../../../node/state/site.ts'
-import { specOf } from '../../../../node/vm/stored-spec.ts'
+import { slotted } from '../../../../node/vm/disk-slots.ts'
+import { specOf, writeSpec } from '../../../../node/vm/stored-spec.ts'
 import { long } from '../../../tier.ts'
 import { PairMesh } from '../failover/support.ts'
 import { publish } from './publish.ts'
@@ -172,6 +174,16 @@ long('a local change outlasts a failover to a replica of an earlier revision', (
   shops.run(2_000)
   t.deepEqual(shops.result(), { ...WITHDRAWN, revision: 2, memoryMiB: 300, changes: 1 })
   t.is(specOf(shops.till).cpus, 2)
+})
+
+test('a disk that was removed while the VM was at another site stays a disk that the site has removed', (t) => {
+  const shops = new Shops()
+  const [member] = structuredClone(shops.fleet.members)
+  const [removed, system] = slotted(specOf(shops.till))
+  const spec = writeSpec({ ...specOf(shops.till), disks: [system!], removedDisks: [removed!] })
+  const placed = { member: { ...member!, replaced: { isRestore: false } }, vm: { ...shops.till, spec } }
+  const { member: after } = afterReplacement(shops.state, { ...shops.fleet.head, isHeld: true }, placed, 'id')
+  t.is(baseOf(after!).disks.length, 2)
 })
 
 long('an armed VM that fails over during its checks goes back without the snapshot of its lost host', (t) => {
