@@ -12,6 +12,8 @@ import { lower, median, type Options, type Row } from '../bench.ts'
 
 const TARGET = { must: 0.2, aim: 0.1 }
 const MONTH_MS = 30 * 86_400_000
+/** A replica is sent after a third of the rpo, and none may fall into the 22 minutes of the measurement. */
+const RPO = '3h'
 /** After a replica and a commit the mesh sends several times its idle traffic for about 20 s. */
 const SETTLE_MS = 40_000
 /**
@@ -36,7 +38,7 @@ export async function leaseTraffic(
   const safeAt = async (): Promise<string | undefined> => (await sites.view(host))?.safeAt
   const stretches: { armedGB: number; unarmedGB: number; renewals: Renewal[] }[] = []
   for (let pair = 0; pair < pairs; pair++) {
-    await sites.type(host, `vm protect ${VM} --replica hill --rpo 1h --failover site`)
+    await sites.type(host, `vm protect ${VM} --replica hill --rpo ${RPO} --failover site`)
     const roles = await sites.armed()
     await sleep(settleMs)
     const replicaAt = await safeAt()
@@ -72,7 +74,7 @@ export async function leaseTraffic(
     lower('lease, the mesh without it', 'idle_gb_month', mean(stretches.map((each) => each.unarmedGB)), 'GB'),
   ]
   const note =
-    'IP bytes in both directions, scaled to 30 days; the rpo is 1h, and no replica is sent meanwhile. ' +
+    `IP bytes in both directions, scaled to 30 days; the rpo is ${RPO}, and no replica is sent meanwhile. ` +
     `The packets of a renewal are those that tcpdump sees between host and holder from ${WINDOW_MS.before} ms before to ${WINDOW_MS.after} ms after the host extends the guest's fence: ` +
     `a median of ${bytes} bytes, every ${(intervalMs / 1_000).toFixed(2)} s. ` +
     `Armed less unarmed counts all that the three sites send over the WAN, in alternating stretches of ${stretchMs / 1_000} s, ` +
