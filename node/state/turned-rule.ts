@@ -27,9 +27,9 @@ import { isWitness, type SiteState } from './site.ts'
 /** The state of the mesh, and the id and the state of the VM's site. */
 export type SiteInMesh = { readonly mesh: MeshState; readonly site: string; readonly state: SiteState }
 /** A VM's record or its grant. Callers pass it as it is, because parsed specs are cached for each such object. */
-type Vm = { readonly spec: string } & ({ readonly id: VmId } | { readonly vm: VmId })
+export type RuledVm = { readonly spec: string } & ({ readonly id: VmId } | { readonly vm: VmId })
 
-const idOf = (vm: Vm): VmId => ('id' in vm ? vm.id : vm.vm)
+const idOf = (vm: RuledVm): VmId => ('id' in vm ? vm.id : vm.vm)
 
 export type Turned = {
   readonly rule: Protection
@@ -45,7 +45,7 @@ export type Turned = {
  * Returns a VM's rule before it is turned round: its own rule, or else its site's rule together with the replicas that
  * the VM had by the rule of its former site.
  */
-export function writtenRule({ mesh, site, state }: SiteInMesh, vm: Vm): Protection {
+export function writtenRule({ mesh, site, state }: SiteInMesh, vm: RuledVm): Protection {
   const own = specOf(vm).protect
   if (own !== undefined) return own
   const here = siteRule(state.protect)
@@ -61,7 +61,7 @@ export function writtenRule({ mesh, site, state }: SiteInMesh, vm: Vm): Protecti
   return { ...history, ...here, ...rpo, replicas: replicas.slice(0, REPLICA_TARGETS_MAX) }
 }
 
-export function turnedRule(place: SiteInMesh, vm: Vm): Turned {
+export function turnedRule(place: SiteInMesh, vm: RuledVm): Turned {
   const { mesh, site, state } = place
   const known = mesh.formerHomes?.[idOf(vm)]
   const turned = betweenSites(mesh, site, known, writtenRule(place, vm))

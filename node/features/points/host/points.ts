@@ -31,7 +31,7 @@ import { type Holding, Holdings, imagesIn } from './holdings.ts'
 import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
 import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
 import { holdersFor, pointRuleOf, replicationOf } from '../../../state/replica-targets.ts'
-import { type Turned, turnedRule } from '../../../state/turned-rule.ts'
+import { type RuledVm, type Turned, turnedRule } from '../../../state/turned-rule.ts'
 import { standbyOf } from '../../../state/pair-status.ts'
 import { ReadOrders } from './read-orders.ts'
 import { Resolver } from './resolver.ts'
@@ -66,8 +66,6 @@ type Ports = Omit<CapturerPorts, 'forReplicas' | 'homeOf' | 'mayUseDeltas' | 're
   }
 
 /** A VM as its host's grant or its site's log has it. */
-type RuledVm = Pick<Grant, 'spec' | 'vm'> | { readonly id: VmId; readonly spec: string }
-
 /** The number of VMs whose expired recovery points are found in one turn of the event loop, and deleted with one fsync. */
 const EXPIRING_AT_ONCE = 8
 
