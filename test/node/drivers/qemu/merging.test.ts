@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { closeSync, openSync, readdirSync, rmSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
+import { mergeSizesOf } from '../../../../node/drivers/qemu/disks/merging/policy.ts'
 import { overlayNode } from '../../../../node/drivers/qemu/layouts/parts.ts'
 import type { Qmp } from '../../../../node/drivers/qemu/qmp.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
@@ -194,7 +195,9 @@ test.serial('an encrypted store keeps its own frames, and its disks are merged',
 })
 
 test.serial('a disk whose base has no file yet is not frozen, and keeps its writes', async (t) => {
-  const { host, image } = await running(t, { keys: frameKeys([{ id: 7, key: noise(32, 3) }], true) })
+  // A small base is written at once. A large one is watched for a while, and would be written again when it is deleted.
+  const mergeSizes = { ...mergeSizesOf(), smallBaseBytes: FIRST.length }
+  const { host, image } = await running(t, { mergeSizes })
   const [base] = host.disks.basesOf(VM)
   const content = applied(FIRST, rewrite(2))
   await host.write(VM, rewrite(2))
