@@ -110,7 +110,7 @@ function hintAfterMove(context: Context, typed: string): { check: string } | und
   return moved?.ok === true ? { check: `godwit vm show ${fullNameOf(moved.value)}` } : undefined
 }
 
-/** A VM with the identity that was searched for. `isActive` means that the VM should run and its host answers. */
+/** A VM with the identity that was searched for. `isActive` means that the VM should run, and is not lost at its host. */
 type Twin = FoundVm & { readonly isActive: boolean }
 /**
  * The result of a search for a VM and its twins (its forks and restored backups), which count as one machine. The
@@ -135,7 +135,11 @@ export function* resolveMachine(context: Context, vm: VmId, others: readonly VmI
   yield* catchUpBriefly(context, 'mesh')
   const { state } = context.agreement.mesh
   const told = replies.flatMap((reply) => twinsIn(context, reply, vm))
-  const vms = new Map(told.map((each) => [each.id, each]))
+  // A site that has lost a VM may not know it yet, so two sites can report one id. The answer that says that the VM runs
+  // counts, and between equal answers that of the VM's home.
+  const weightOf = ({ id, isActive, siteId }: Twin): number =>
+    2 * Number(isActive) + Number(siteId === homeOf(state, id).site)
+  const vms = new Map(told.toSorted((a, b) => weightOf(a) - weightOf(b)).map((each) => [each.id, each]))
   const homes = new Set([vm, ...others].map((id) => homeOf(state, id).site))
   const arriving = movesHome(state).filter((move) => isSameMachine(move.vm, vm) && !vms.has(move.vm))
   const isInDoubt = (reply: Reply): boolean => {
@@ -155,8 +159,8 @@ export function* resolveMachine(context: Context, vm: VmId, others: readonly VmI
 
 /**
  * Fails while a twin of the VM (a VM with the same machine identity) runs. With `epoch` the VM itself counts too, if it
- * has moved to another site since that epoch. With `getsNewId` it counts wherever it runs, because no log ends its
- * guest in favour of a VM with another id.
+ * has moved to another site since that epoch. Set `getsNewId` for a fork or a restored backup. The VM itself then
+ * counts wherever it runs, because creating another VM does not stop it.
  */
 export function* checkNoTwinRuns(
   context: Context,

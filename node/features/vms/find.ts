@@ -5,31 +5,31 @@
 import type { VmId } from '../../../protocols/ids.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
 import { generationOf, silentIn } from '../../state/recovery.ts'
-import { find, isHostLost, nameOfPeer } from '../../toolkit/lookup.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { find, nameOfPeer } from '../../toolkit/lookup.ts'
 import { isClaimed } from '../../toolkit/machine-claims.ts'
 import { catchUpBriefly } from '../../toolkit/resolver.ts'
 import { isSameMachine } from '../../vm/twins.ts'
 import type { Context, Handlers } from './context.ts'
+import { isLostAtHost } from './list.ts'
 
 export const VM_SEARCH = {
   *'vm.find'(context, { params: { name: typed } }) {
     const { siteName: site } = context.config.identity
     const isCurrent = yield* catchUpBriefly(context, 'site')
     const { state } = context.agreement.site
-    const vms = Object.values(state.vms).map(({ host, id, name, wanted }) => ({
-      host,
-      id,
-      name,
-      site,
-      isActive: wanted === 'running' && !isHostLost(context, host),
-    }))
+    const vms = Object.values(state.vms).map((vm) => ({ ...vm, site }))
+    const told = (vm: SiteVm) => {
+      const { host, id, name, wanted } = vm
+      return { host, id, name, site, isActive: wanted === 'running' && !isLostAtHost(context, vm) }
+    }
     const found = find('vm', typed, vms, site)
     const machine = VM_ID.test(typed) && {
-      twins: vms.filter(({ id }) => isSameMachine(id, typed)),
+      twins: vms.filter(({ id }) => isSameMachine(id, typed)).map(told),
       deleted: (state.tombstones ?? []).map(({ vm }) => vm).filter((id) => isSameMachine(id, typed)),
       ...unheardHost(context, typed),
     }
-    return { ...(found.ok && { vm: found.value }), ...machine, isStale: !isCurrent }
+    return { ...(found.ok && { vm: told(found.value) }), ...machine, isStale: !isCurrent }
   },
 
   'vm.claimed': (context, { params: { name } }) => ({ isClaimed: isClaimed(context, name) }),

@@ -3,6 +3,7 @@ import test from 'ava'
 import { OPERATIONS } from '../../../node/rpc/operations.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'
+import { PairMesh } from '../features/failover/support.ts'
 import { PointMesh } from '../features/points/support.ts'
 
 const threeSites = (): PointMesh => new PointMesh(['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })))
@@ -91,22 +92,44 @@ test('two sites that fork one lost VM at the same moment start it once', (t) => 
   t.is(mesh.guests().length, 1)
 })
 
-test('a restored backup does not start beside the VM itself, which another site has recovered meanwhile', (t) => {
-  const mesh = threeSites()
-  const spec = { ...specNamed('db'), protect: { replicas: ['bb', 'cc'], rpo: '15s' } }
-  const { id } = must(mesh.typed<{ id: string }>('aa-1', 'vm.create', { spec, start: true }))
-  mesh.run(30_000)
+for (const isBack of [false, true])
+  test(`a restored backup does not start beside the VM itself, which another site has recovered meanwhile${isBack ? ', although a peer of the lost site says that it is down' : ''}`, (t) => {
+    // The lost site is asked last.
+    const mesh = new PointMesh(['aa', 'bb', 'cc'].map((name) => ({ name, peers: name === 'cc' ? 3 : 1 })))
+    const spec = { ...specNamed('db'), protect: { replicas: ['aa', 'bb'], rpo: '15s' } }
+    const { id } = must(
+      mesh.typed<{ id: string }>('aa-1', 'vm.create', { spec, site: 'cc', host: 'cc-1', start: true }),
+    )
+    mesh.run(30_000)
+    for (const host of mesh.cluster.hostsOf('cc')) host.cutPower()
+    mesh.run(60_000)
+    mesh.done('bb-1', 'site.recover', { name: 'cc', to: 'bb', force: true })
+    if (isBack) {
+      mesh.host('cc-2').start()
+      mesh.run(60_000)
+    }
+    // The restore was planned before the recovery, so only its last step is left.
+    const point = mesh.context('aa-1').points.holdings.of(id).at(-1)?.point
+    const order = { holder: mesh.host('aa-1').terms.id, point, start: true }
+    const { job } = mesh.value<{ job: string }>('aa-1', 'backup.revive', order)
+    mesh.run(40_000)
+    t.regex(mesh.context('aa-1').jobs.get(job)?.error ?? '', /runs already as bb\/db/)
+    t.deepEqual(
+      mesh.guests().map(({ vm }) => vm),
+      [id],
+    )
+  })
+
+test('a VM whose host answers but has lost its disks can be forked from its standby', (t) => {
+  const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+  const id = mesh.paired('db', 'aa-1', 'aa-2', 'manual')
   mesh.host('aa-1').cutPower()
-  mesh.run(60_000)
-  const point = mesh.context('cc-1').points.holdings.of(id).at(-1)?.point
-  mesh.done('bb-1', 'site.recover', { name: 'aa', to: 'bb', force: true })
-  // The restore was planned before the recovery, so only its last step is left.
-  const order = { holder: mesh.host('cc-1').terms.id, point, start: true }
-  const { job } = mesh.value<{ job: string }>('cc-1', 'backup.revive', order)
+  mesh.host('aa-1').disks.shelf.vms.delete(id)
+  mesh.host('aa-1').start()
   mesh.run(40_000)
-  t.regex(mesh.context('cc-1').jobs.get(job)?.error ?? '', /runs already as bb\/db/)
+  const { id: fork } = mesh.done('aa-2', 'vm.failover', { name: 'db', as: 'spare' })
   t.deepEqual(
     mesh.guests().map(({ vm }) => vm),
-    [id],
+    [fork],
   )
 })
