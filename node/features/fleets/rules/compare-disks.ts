@@ -10,20 +10,23 @@
  *   a later or unknown one  a failover, during a rollout     rolls back too
  *   another revision        a failover                       updates the VM again
  *
+ * A failover to another revision keeps the site's local changes, as far as the VM's new host has room for them.
+ *
  * Disks whose label is not the expected one (`disk-label`) count as the disks of a failover, however they came there.
  *
  * Invariant: a revision passes its checks only with disks of that revision.
  */
 import type { DiskRevision } from '../../../../protocols/fleets.ts'
 import { UNKNOWN_REVISION } from '../../../state/disk-labels.ts'
+import { whyNoFit } from '../../../state/site-commands/fleets.ts'
 import type { Head, Member } from '../../../state/site-fleets.ts'
-import type { SiteState } from '../../../state/site.ts'
+import type { SiteState, SiteVm } from '../../../state/site.ts'
 import { changedKeys, restoredSpec } from '../../../vm/changed-spec.ts'
 import { diskIn, isGap, slotted } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
-import { isUnder } from '../../../vm/spec-paths.ts'
+import { flat, isUnder } from '../../../vm/spec-paths.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
-import { baseOf, isLasting, localChanges, withValuesOf } from './local-changes.ts'
+import { baseOf, isLasting, type LocalChange, localChanges, withValuesOf } from './local-changes.ts'
 import { type Entry, pristineDisks, planRollback, settled, unchanged } from './members.ts'
 import type { Placed } from '../../../state/fleet-vms.ts'
 
@@ -31,20 +34,42 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   const { replaced, ...member } = placed.member
   const { isRestore = false, revision, was: text } = replaced ?? {}
   const { vm } = placed
-  const { has, phase } = member
   const own = specOf(vm)
   const was = text === undefined ? assumedSpec(member, own) : specOf({ spec: text })
   if (isOfRevision(member, was, own, revision)) return { member }
-  const actual = withActualRevision(member, was, own, revision ?? UNKNOWN_REVISION)
-  if (phase === 'checking' || phase === 'baking') {
-    const entry = withoutUpdate(site, { member: actual, vm }, id)
-    // The new disks need not belong to the revision from before the update, so the next step compares them with it.
-    const again = { isRestore, ...(revision && { revision }) }
-    if (!isRestore) return { ...entry, ...(entry.member && { member: { ...entry.member, replaced: again } }) }
+  const actual = { member: withActualRevision(member, was, own, revision ?? UNKNOWN_REVISION), vm }
+  if (isRestore) {
+    if (!isChecked(member)) return { member }
+    const { digest, revision: number } = member.has
     const why = `${vm.name} was restored to an earlier state before it had passed its checks`
-    return { ...entry, head: { ...head, failed: { revision: has.revision, digest: has.digest, why } } }
+    return {
+      ...withoutUpdate(site, actual, id),
+      head: { ...head, failed: { revision: number, digest, why } },
+    }
   }
-  if (isRestore) return { member }
+  const earlier = { member, was, revision }
+  const { dropped, ...next } = withLocalChanges(site, earlier, actual)
+  const entry = afterFailover(site, head, earlier, next, id)
+  if (next.vm.spec === vm.spec && dropped.length === 0) return entry
+  // The entry was planned for the VM with its local changes, but the log compares it with the VM as it is.
+  const { seen } = unchanged(vm)
+  return { ...entry, change: { ...unchanged(vm), spec: next.vm.spec, ...entry.change, seen }, dropped }
+}
+
+/** The fleet's record and the spec of a VM before its disks were replaced, and the revision of its new disks. */
+type Earlier = { readonly member: Member; readonly was: VmSpec; readonly revision: DiskRevision | undefined }
+
+const isChecked = ({ phase }: Member): boolean => phase === 'checking' || phase === 'baking'
+
+function afterFailover(site: SiteState, head: Head, earlier: Earlier, actual: Placed, id: string): Entry {
+  const { member, revision, was } = earlier
+  const { has } = member
+  if (isChecked(member)) {
+    const entry = withoutUpdate(site, actual, id)
+    // The new disks need not belong to the revision from before the update, so the next step compares them with it.
+    const replaced = { isRestore: false, ...(revision && { revision }) }
+    return { ...entry, ...(entry.member && { member: { ...entry.member, replaced } }) }
+  }
   const disks = pristineDisks(baseOf(member))
   const mayReturn = !head.isHeld && has.replace.every((slot) => !isGap(disks[slot]))
   // A failed revision is rolled back. It must not keep running until the next update, and no update begins while it is
@@ -56,10 +81,10 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   const isUntried = head.target?.isProven === false && (!revision?.number || revision.number > has.revision)
   if (mayReturn && (hasFailed || isUntried)) {
     const before = { had: has, spec: writeSpec(was), disks, renewal: '' }
-    const back = planRollback(site, { member: { ...actual, before }, vm }, id)
+    const back = planRollback(site, { ...actual, member: { ...actual.member, before } }, id)
     if (back.ok) return back.value
   }
-  return withLocalChanges(member, { member: actual, vm }, was)
+  return settled(actual.member, 'done')
 }
 
 /**
@@ -73,19 +98,29 @@ function assumedSpec(member: Member, own: VmSpec): VmSpec {
 }
 
 /**
- * Applies the site's own changes again where a failover has replaced them by the values of its recovery point. They
- * would otherwise pass for values of that point's revision, and the next update would overwrite them.
+ * Applies the site's own changes again where a failover has replaced them by the values of its recovery point. If the
+ * site had set `cpus: 2` and the point has 1, the 1 would otherwise pass for the value of the point's revision. A change
+ * for which the VM's new host or its quota has no room is dropped, because the log would refuse the whole entry.
  */
-function withLocalChanges(before: Member, { member, vm }: Placed, was: VmSpec): Entry {
+function withLocalChanges(
+  site: SiteState,
+  { member: before, was }: Earlier,
+  { member, vm }: Placed,
+): Placed & { readonly dropped: LocalChange[] } {
   const own = specOf(vm)
   const { atNextStart } = changedKeys(was, own)
   const lost = localChanges(before, was).filter(({ key }) => isUnder(atNextStart, key) && !isLasting(key))
-  if (lost.length === 0) return settled(member, 'done')
-  const base = writeSpec(withValuesOf(baseOf(before), lost, baseOf(member)))
-  const entry = settled({ ...member, has: { ...member.has, base } }, 'done')
-  // Memory from a snapshot fits only the hardware that the VM had at the snapshot, so that hardware is kept.
-  if (vm.origin?.memory) return entry
-  return { ...entry, change: { ...unchanged(vm), spec: writeSpec(withValuesOf(was, lost, own)) } }
+  const changed = (changes: LocalChange[]): SiteVm =>
+    changes.length === 0 ? vm : { ...vm, spec: writeSpec(withValuesOf(was, changes, own)) }
+  const kept = lost.filter((each) => whyNoFit(site, changed([each])) === undefined)
+  const base = writeSpec(withValuesOf(baseOf(before), kept, baseOf(member)))
+  return {
+    member: { ...member, has: { ...member.has, base } },
+    vm: changed(kept),
+    dropped: lost.flatMap((each) =>
+      kept.includes(each) ? [] : { ...each, files: flat(own).get(each.key) ?? null },
+    ),
+  }
 }
 
 /**

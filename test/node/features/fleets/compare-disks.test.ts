@@ -176,6 +176,26 @@ long('a local change outlasts a failover to a replica of an earlier revision', (
   t.is(specOf(shops.till).cpus, 2)
 })
 
+long('a local change that an update has noted outlasts a failover during the checks', (t) => {
+  const shops = new Shops(REPLICATED)
+  t.true(shops.typed(shops.at, 'vm.set', { name: 'bb/till', changes: { cpus: 2 } }).ok)
+  shops.breakPilot()
+  shops.failOver()
+  t.deepEqual(shops.result(), { ...WITHDRAWN, changes: 1 })
+  t.is(specOf(shops.till).cpus, 2)
+})
+
+test('a local change for which the new host has no room is dropped, and the others are kept', (t) => {
+  const shops = new Shops()
+  const [member] = structuredClone(shops.fleet.members)
+  const was = writeSpec({ ...specOf(shops.till), cpus: 2, memoryMiB: 1024 ** 2 })
+  const placed = { member: { ...member!, replaced: { isRestore: false, was } }, vm: shops.till }
+  const { change, dropped } = afterReplacement(shops.state, shops.fleet.head, placed, 'id')
+  t.like(specOf({ spec: change?.spec ?? '' }), { cpus: 2, memoryMiB: 256 })
+  t.is(change?.seen.spec, shops.till.spec)
+  t.like(dropped, [{ key: 'memoryMiB', site: 1024 ** 2, files: 256 }])
+})
+
 test('a disk that was removed while the VM was at another site stays a disk that the site has removed', (t) => {
   const shops = new Shops()
   const [member] = structuredClone(shops.fleet.members)
