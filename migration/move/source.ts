@@ -102,7 +102,7 @@ export type Source = Costs &
     spent?: string | undefined
     /** The guest's current state. The caller sets `guest`, `started`, `machine` and `limit` before each event. */
     guest: GuestState
-    /** The spec with which the guest was started, if it runs. */
+    /** The spec with which the guest was started, if it runs and the move may be live. */
     started?: string | undefined
     /** The spec of the running machine, if a change to the VM's spec is pending until the guest's next start. */
     machine?: string | undefined
@@ -162,7 +162,7 @@ export type Source = Costs &
     seeds: DiskState
     /** The time at which the capture of the disks for the current pre-copy round began. */
     roundBeganMs?: number | undefined
-    /** The value of `started` at that time. */
+    /** The value of `started` when the current pre-copy round began. */
     roundStarted?: string | undefined
     /** The number of the pre-copy round to which `seeds` belong. */
     round: number
@@ -602,7 +602,10 @@ function request(source: Source): SourceEffect[] {
     case 'copying':
       // A guest that has restarted since `make-ready` has applied its pending spec changes, so it does not match the
       // destination's machine.
-      if (hasOtherDisks(source) || (source.guest === 'running' && source.readied !== source.machine))
+      if (
+        hasStartedWithOtherSpec(source) ||
+        (source.guest === 'running' && source.readied !== source.machine)
+      )
         return [...recall(source), ...enter(source, 'updating')]
       return [{ kind: 'guest', action: 'send-memory' }]
     case 'promising':
@@ -625,7 +628,7 @@ function request(source: Source): SourceEffect[] {
  * Whether the guest has started with another spec since the last pre-copy round began. A start adds, grows and removes
  * disks, and a live migration carries only the writes to the disks of that round.
  */
-const hasOtherDisks = ({ roundStarted, started }: Source): boolean =>
+const hasStartedWithOtherSpec = ({ roundStarted, started }: Source): boolean =>
   started !== undefined && started !== roundStarted
 
 const limitOf = ({ bytesPerSecond }: Source): { bytesPerSecond?: number } =>
@@ -770,7 +773,7 @@ function cutOver(source: Source): SourceEffect[] {
   const refusal = decideMode(source)
   if (refusal !== undefined) return refusal
   if (source.whyCold !== '' || !hasMemory(source.guest)) return enter(source, 'stopping')
-  return enter(source, hasOtherDisks(source) ? 'updating' : 'readying')
+  return enter(source, hasStartedWithOtherSpec(source) ? 'updating' : 'readying')
 }
 
 function seedAgain(source: Source, images: DiskState): SourceEffect[] {

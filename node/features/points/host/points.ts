@@ -65,7 +65,6 @@ type Ports = Omit<CapturerPorts, 'forReplicas' | 'homeOf' | 'mayUseDeltas' | 're
     readonly discard: (images: readonly ImageId[]) => void
   }
 
-/** A VM as its host's grant or its site's log has it. */
 /** The number of VMs whose expired recovery points are found in one turn of the event loop, and deleted with one fsync. */
 const EXPIRING_AT_ONCE = 8
 
