@@ -148,6 +148,10 @@ async function main(): Promise<number> {
     void process.stderr.write(`${seconds().toFixed(1).padStart(6)} s  ${line}\n`)
   const bench = await found.load()
   const run = await bench({ ...values, only: values.case, print })
+  if (run.rows.length === 0 && values.case !== undefined && run.impossible !== true) {
+    process.stderr.write(`The benchmark ${name} has no case that begins with "${values.case}".\n`)
+    return 2
+  }
   const note = values.quick ? `quick run, not to be quoted; ${run.note}` : run.note
   if (values.json) {
     const { rows } = run
