@@ -1,12 +1,13 @@
 /** A VM with `failover: site` on three real sites: faults that must not disturb it, the loss of its site, and its return. By the command line. */
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { isAlive, isStopped } from '../../node/base/processes.ts'
 import { type Processes, readProcesses } from '../../node/drivers/common/machine-folder.ts'
 import { poll } from '../../node/drivers/common/waits.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import type { ProblemView } from '../../node/rpc/views.ts'
-import { SITE_TAKE_MS, SITE_TAKE_OVERDUE_MS } from '../../protocols/limits.ts'
+import { SITE_LEASE_DISARM_MS, SITE_TAKE_MS, SITE_TAKE_OVERDUE_MS } from '../../protocols/limits.ts'
 import { counted, newest } from '../e2e/guests.ts'
 import { must, type Peer, until } from '../e2e/support.ts'
 import { FROZEN_MS, type Loss, LOST_MS_MAX, ThreeSites } from '../faults/failover/three-sites.ts'
@@ -26,18 +27,17 @@ let sites: ThreeSites
 let crane: Peer
 let mast: Peer
 let loss: Loss
-let hasPassed = false
+let hasFailed = false
 
 test.before('a guest counts at harbour', async () => {
   sites = await ThreeSites.open()
   crane = sites.peer('crane')
   mast = sites.peer('mast')
 })
-// AVA runs this hook only if all tests have passed.
-test.after(() => void (hasPassed = true))
+test.afterEach.always((t) => void (hasFailed ||= !t.passed))
 test.after.always(async (t) => {
   if (sites === undefined) return
-  if (!hasPassed) t.log(`logs: ${keepLogs(sites.mesh)}`)
+  if (hasFailed) t.log(`logs: ${keepLogs(sites.mesh)}`)
   await sites.close()
 })
 
@@ -161,6 +161,8 @@ drill('a site that is cut off cannot end the failover, and says that the VM is s
 drill('a holder that has lost its room says why, and starts the VM when it has room again', async (t) => {
   t.timeout(TEST_MS)
   loss = await sites.lose(await sites.armed(), 'powered off', 0)
+  // A holder that lacks the room disarms the VM, unless it has already noticed that the renewals have stopped.
+  await sleep(SITE_LEASE_DISARM_MS + 1_000)
   await typed(t, crane, 'vm create filler --host crane --image base --memory 2GiB --cpus 1')
   const isOverdue = async (): Promise<boolean> =>
     (await sites.mesh.ask<ProblemView[]>(crane, 'problems')).some(({ kind }) => kind === 'overdue-takeover')
