@@ -6,7 +6,6 @@ import { FLEETS } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Breach } from '../../placement/breaches.ts'
 import { networksOf } from '../../state/networks.ts'
-import { allArmed } from '../../state/site-leases.ts'
 import { unconfirmedHosts } from '../failover/lost-site/mesh-log.ts'
 import { recoveredVms } from '../failover/lost-site/recovered.ts'
 import { leftByRemovals } from '../failover/lost-site/removed-hosts.ts'
@@ -50,7 +49,11 @@ function* collectFacts(context: Context): Routine<Known> {
   const breaches = yield* findBreaches(context)
   const known = knownTo(context, showStatus(context), breaches)
   const sharedPorts = findSharedPorts(networksOf(context.agreement.mesh.state), known.peers)
-  const overdueTakeovers = findOverdueTakeovers(allArmed(context.agreement.mesh.state), known)
+  const overdueTakeovers = findOverdueTakeovers(
+    context.agreement.mesh.state,
+    known,
+    (vm) => context.points.holdings.of(vm).at(-1)?.point.name,
+  )
   return yield* addRemedyFacts(context, { ...known, sharedPorts, overdueTakeovers })
 }
 

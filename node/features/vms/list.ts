@@ -15,6 +15,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { type ArrivingVm, arrivingVms, onceEach } from '../../toolkit/arriving-vms.ts'
 import { copyByLog, copyWithoutRule } from './copy-view.ts'
+import { withArmingByLog } from './site-failover-view.ts'
 import { isHostLost, nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import type { ReportedVm, VmView } from '../../rpc/views.ts'
 import { createdAt } from '../../observation/vm-facts.ts'
@@ -263,18 +264,19 @@ function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   const site = sites[id]?.name
   const seen = id === config.identity.site ? undefined : observation.digest(id)
   if (site === undefined || seen === undefined) return entries
-  const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView => ({
-    ...vm,
-    why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
-    // Another site's digest (its summary of VMs and hosts) has no job ids, so the id comes from the mesh's log, which
-    // has every move between sites.
-    job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
-    site,
-    createdAt: createdAt(vm.id),
-    hostState: hostState(context, vm.hostId),
-    ageMs,
-    stale: isLate || isHostSilent(hostState(context, vm.hostId)),
-  })
+  const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView =>
+    withArmingByLog(context, id, {
+      ...vm,
+      why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
+      // Another site's digest (its summary of VMs and hosts) has no job ids, so the id comes from the mesh's log, which
+      // has every move between sites.
+      job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
+      site,
+      createdAt: createdAt(vm.id),
+      hostState: hostState(context, vm.hostId),
+      ageMs,
+      stale: isLate || isHostSilent(hostState(context, vm.hostId)),
+    })
   const { ageMs = 0, vms: asked } = observation.moreVms(id) ?? {}
   for (const vm of asked?.values() ?? [])
     entries.set(vm.id, { id: vm.id, site, name: vm.name, view: () => view(vm, ageMs, ageMs > STALE_MS) })

@@ -1,6 +1,8 @@
 /** Defines the problem of an armed VM that the holder of its replica has not started, although its host is long silent. */
+import type { VmId } from '../../../../protocols/ids.ts'
 import { SITE_TAKE_OVERDUE_MS } from '../../../../protocols/limits.ts'
-import type { Armed } from '../../../state/site-leases.ts'
+import { homeOf, type MeshState } from '../../../state/mesh.ts'
+import { allArmed } from '../../../state/site-leases.ts'
 import {
   isOut,
   isReachable,
@@ -31,20 +33,30 @@ export const TAKEOVER_ROWS = {
 }
 
 /**
- * Returns the armed VMs whose hosts have been silent for too long.
- * @param armed The armings in the mesh's log. A VM's own report may be older than its disarming.
+ * Returns the armed VMs whose hosts have been silent for too long. The mesh's log says which VMs are armed, and at which
+ * sites. A site's report of its VMs may be older than that log, or be lost in a restart of this peer. If it lacks the
+ * VM, the VM's host is unknown, and the silence of the whole site counts.
+ * @param nameOfReplica Returns the name of a VM in the newest replica that this peer has of it.
  */
-export function findOverdueTakeovers(armed: readonly Armed[], known: Known): OverdueTakeover[] {
-  const { nowMs, peers, status, vms } = known
+export function findOverdueTakeovers(
+  mesh: MeshState,
+  known: Known,
+  nameOfReplica: (vm: VmId) => string | undefined,
+): OverdueTakeover[] {
+  const { nowMs, peers, sites, status, vms } = known
   // A peer that hears no leader of the mesh cannot tell whether a VM has been taken over.
   if (status.groups.some(({ group, missing, stale }) => group === 'mesh' && (stale || missing.length > 0)))
     return []
-  return armed.flatMap((arming) => {
-    const vm = vms.find(({ id }) => id === arming.vm)
+  return allArmed(mesh).flatMap((arming) => {
+    const site = sites.find(({ id }) => id === homeOf(mesh, arming.vm).site)
     const holder = peers.find(({ id }) => id === arming.holder)
-    const silentSinceMs = timeOf(peers.find(({ id }) => id === vm?.hostId)?.outOfSightSince) ?? nowMs
-    if (vm === undefined || holder === undefined || nowMs - silentSinceMs < SITE_TAKE_OVERDUE_MS) return []
-    return { name: vm.name, site: vm.site, holder, silentSinceMs }
+    if (site === undefined || holder === undefined) return []
+    const vm = vms.find(({ id }) => id === arming.vm)
+    const host = peers.find((peer) => peer.id === vm?.hostId && peer.site === site.name)
+    const silentSinceMs = timeOf((host ?? site).outOfSightSince) ?? nowMs
+    if (nowMs - silentSinceMs < SITE_TAKE_OVERDUE_MS) return []
+    const name = vm?.name ?? nameOfReplica(arming.vm) ?? arming.vm
+    return { name, site: site.name, holder, silentSinceMs }
   })
 }
 

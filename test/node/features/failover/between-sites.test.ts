@@ -104,9 +104,33 @@ test('a takeover that does not happen is a problem at every site that has the ma
   t.true(advised.includes('godwit site recover aa --to bb --dry-run'))
   const { err, out } = await mesh.commandLine('site recover aa --to bb --dry-run', 'cc-1')
   t.regex(out + err, /web .*memory/)
+
+  // After these restarts no peer has the report of the lost site. Only the holder still knows the VM's name.
+  for (const name of ['bb-1', 'cc-1']) mesh.host(name).cutPower()
+  for (const name of ['bb-1', 'cc-1']) mesh.host(name).start()
+  mesh.run(150_000)
+  t.regex(mesh.problem('bb-1', 'overdue-takeover'), /^web at aa has not been taken over.*memory/)
+  t.true(mesh.problem('cc-1', 'overdue-takeover').startsWith(`${id} at aa has not been taken over`))
   mesh.value('bb-1', 'vm.delete', { name: 'filler' })
   mesh.until('the holder runs it', () => mesh.whereRuns(id).join() === 'bb-1', 60_000)
   t.false(hasProblem('bb-1'))
+})
+
+test('a VM that is disarmed while its site is silent is no longer said to be taken over', (t) => {
+  const mesh = new Sites()
+  const id = mesh.armed('web')
+  mesh.run(5_000)
+  mesh.cluster.network.cutSite('aa')
+  mesh.run(20_000)
+  t.regex(mesh.problem('cc-1', 'cut-off-site'), /web is armed/)
+  // A holder disarms its VMs when its peer stops in an orderly way.
+  const holder = mesh.host('bb-1')
+  holder.stop(() => holder.start())
+  mesh.run(60_000)
+  t.deepEqual(mesh.whereRuns(id), [])
+  t.like(mesh.value('cc-1', 'vm.list', {}), [{ siteFailover: { state: 'unarmed', at: 'bb/bb-1' } }])
+  t.regex(mesh.problem('cc-1', 'cut-off-site'), /^Site aa is cut off/)
+  t.notRegex(mesh.problem('cc-1', 'cut-off-site'), /is armed/)
 })
 
 test('only the sites of a lease may disarm it, and the repeats of a refused proposal are logged once', (t) => {
