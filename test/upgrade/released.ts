@@ -13,6 +13,8 @@ export const SECOND = '04a358a3'
 export const THIRD = '044629c0'
 /** Release 0.2.0. */
 export const FOURTH = '798a7055'
+/** Release 0.3.0. */
+export const FIFTH = '18e24806'
 
 const ROOT = join(import.meta.dirname, '../..')
 /** Hundreds of packages over a slow line. */
