@@ -78,7 +78,7 @@ const IDLE_PEER: Uses = {
   'node/features/volumes/views.ts': 'any answer may need the hint of a volume',
   'node/features/backups/backup-turns.ts': "each report of a VM reads its backup's fault",
   'node/features/mesh/{join-listener,operators,viewer-tokens}.ts': 'admits peers, operators and viewers',
-  'node/features/{mesh/{metering,show,signers},vms/{automatic-failover,copy-view,list}}.ts':
+  'node/features/{mesh/{metering,show,signers},vms/{automatic-failover,copy-view,list,site-failover-view}}.ts':
     'the names for shell completion',
   'node/features/monitoring/events': 'this test asks for events',
   'migration/{availability,block-dedup,hard-compression.ts,move,swarm,torrent}':
