@@ -49,10 +49,8 @@ function* collectFacts(context: Context): Routine<Known> {
   const breaches = yield* findBreaches(context)
   const known = knownTo(context, showStatus(context), breaches)
   const sharedPorts = findSharedPorts(networksOf(context.agreement.mesh.state), known.peers)
-  const overdueTakeovers = findOverdueTakeovers(
-    context.agreement.mesh.state,
-    known,
-    (vm) => context.points.holdings.of(vm).at(-1)?.point.name,
+  const overdueTakeovers = findOverdueTakeovers(context.agreement.mesh.state, known, (vm) =>
+    context.points.holdings.nameOf(vm),
   )
   return yield* addRemedyFacts(context, { ...known, sharedPorts, overdueTakeovers })
 }

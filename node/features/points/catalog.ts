@@ -78,7 +78,7 @@ export const POINT_CATALOG = {
    * snapshots are requested, because the VM's current state descends from it.
    */
   'point.page'({ points: { holdings } }, { params: { after, name, snapshots } }) {
-    const vms = holdings.vms().filter((vm) => vm === name || holdings.of(vm).at(-1)?.point.name === name)
+    const vms = holdings.vms().filter((vm) => vm === name || holdings.nameOf(vm) === name)
     const wanted = vms
       .flatMap((vm) =>
         holdings.of(vm).filter((each, at, own) => !snapshots || each.point.snapshot || at === own.length - 1),

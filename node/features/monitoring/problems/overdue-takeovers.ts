@@ -36,7 +36,7 @@ export const TAKEOVER_ROWS = {
  * Returns the armed VMs whose hosts have been silent for too long. The mesh's log says which VMs are armed, and at which
  * sites. A site's report of its VMs may be older than that log, or be lost in a restart of this peer. If it lacks the
  * VM, the VM's host is unknown, and the silence of the whole site counts.
- * @param nameOfReplica Returns the name of a VM in the newest replica that this peer has of it.
+ * @param nameOfReplica Returns the name of a VM in the newest recovery point that this peer has of it.
  */
 export function findOverdueTakeovers(
   mesh: MeshState,
