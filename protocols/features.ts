@@ -91,6 +91,7 @@ export const WAYS_BACK = 42
 export const IMAGE_COPIES = 43
 export const EARLY_STARTS = 44
 export const SITE_FAILOVER = 45
+export const SAFE_DEFAULTS = 46
 
 /** All features, in the order of their levels. docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -398,6 +399,12 @@ export const FEATURES: readonly Feature[] = [
     gates:
       '`failover: site` in specs; `lease-set`, `lease-arm` and `lease-disarm`; field `lease` of `vm-recover`',
     until: '`--failover site` is refused',
+  },
+  {
+    level: SAFE_DEFAULTS,
+    name: 'safe defaults',
+    gates: 'nothing yet',
+    until: 'the rules of level 45 apply',
   },
 ]
 
