@@ -44,7 +44,7 @@ export function simDeltas(runner: Runner, stores: Stores, capture: Capture): Del
   return {
     accept: (delta, diskBytes, done) => runner.run(accept(delta, diskBytes), done),
     join: (deltas, diskBytes, done) => runner.run(join(deltas, diskBytes), done),
-    resolve: (chain, diskBytes, _isUrgent, done) => runner.run(resolve(chain, diskBytes), done),
+    resolve: (_vm, chain, diskBytes, _isUrgent, done) => runner.run(resolve(chain, diskBytes), done),
   }
 }
 

@@ -179,10 +179,10 @@ export type Deltas = {
   /** Combines consecutive deltas into one delta with the same effect. */
   join(deltas: DiskState, diskBytes: number, done: Done<DiskImage>): void
   /**
-   * Computes a disk's image from `chain`, which is an earlier image followed by its deltas. The work has lower priority
+   * Computes an image of a VM's disk from `chain`, which is an earlier image followed by its deltas. The work has lower priority
    * than guests unless it is urgent.
    */
-  resolve(chain: DiskState, diskBytes: number, isUrgent: () => boolean, done: Done<Resolved>): void
+  resolve(vm: VmId, chain: DiskState, diskBytes: number, isUrgent: () => boolean, done: Done<Resolved>): void
 }
 
 /**

@@ -24,6 +24,8 @@ export type Stores = {
   readonly lists?: BlockLists
   /** The zstd level for new chunks. */
   readonly level?: number
+  /** Is called with the chunks of a new image before the image relies on those that the store already has. */
+  readonly beforeReuse?: ((ids: readonly ChunkId[]) => Promise<void>) | undefined
 }
 
 export type JobOptions = {
@@ -77,9 +79,10 @@ type FrameBuffer = { room: ArrayBuffer }
  */
 export async function runJob(
   { disk, job, from, options, buffer, likeAt }: JobOf,
-  { chunks: store, level = LEVEL }: Stores,
+  stores: Stores,
   inProgress: Set<ChunkId>,
 ): Promise<number> {
+  const { chunks: store, level = LEVEL } = stores
   const { inPlace, locate, onFingerprints, pieces } = options
   const chunks = job.map((index) => ({ position: index * disk.chunkBytes, length: chunkLength(disk, index) }))
   const read = async (): Promise<Uint8Array | number> =>
@@ -109,7 +112,7 @@ export async function runJob(
       if (list !== undefined) onFingerprints?.(index, list)
     }
     for (const [index, sha1] of scanned.pieces ?? []) pieces?.onPiece(index, sha1)
-    newChunks = await newChunksOf({ disk, job }, scanned.hashes, store, inProgress)
+    newChunks = await newChunksOf({ disk, job }, scanned.hashes, stores, inProgress)
     if (newChunks.length === 0) return []
     // If chunks are stored as references into their disk's file, only the first is compressed, to estimate the frame
     // size of all.
@@ -154,7 +157,7 @@ const baseIn = async (store: ChunkStore, like: ChunkId | undefined): Promise<New
 async function newChunksOf(
   { disk, job }: Pick<JobOf, 'disk' | 'job'>,
   hashes: Uint8Array,
-  store: ChunkStore,
+  { beforeReuse, chunks: store }: Stores,
   inProgress: Set<ChunkId>,
 ): Promise<NewChunk[]> {
   const distinct = new Map<ChunkId, NewChunk>()
@@ -167,6 +170,7 @@ async function newChunksOf(
   }
   const candidates = [...distinct.values()]
   const ids = candidates.map(({ id }) => id)
+  await beforeReuse?.(ids)
   const held = await toPromise<boolean[]>((done) => store.has(ids, done))
   const newChunks = candidates.filter(({ id }, i) => held[i] !== true && !inProgress.has(id))
   for (const { id } of newChunks) inProgress.add(id)

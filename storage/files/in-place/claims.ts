@@ -5,6 +5,7 @@
  * Invariants:
  * - A chunk that something outside a pool needs is not moved into that pool. So a clone never takes the chunks of a snapshot with it.
  * - Before a merge overwrites a chunk that the pool's own points need, and that the store has only in another pool, the chunk is stored.
+ * - A recovery point does not rely on a chunk in another pool, unless a file of its own pool has that chunk too (`keepApart`).
  *
  * The data folder counts as a pool, but its files may hold any chunk, because nothing in the store can be read without that folder.
  */
@@ -57,11 +58,7 @@ export class Claims {
    * pool.
    */
   async isBorrowed(id: ChunkId): Promise<boolean> {
-    if (!this.#needed.own.has(id)) return false
-    const end = (await this.#store.chains.entriesOf(id, 'also absent'))?.at(-1)?.[1]
-    const file = fileOf(end)
-    if (end === undefined || file === undefined) return false
-    return !this.#isInPool(end) && !this.#store.files.isInDataFolder(file)
+    return this.#needed.own.has(id) && isInOtherPool(this.#store, this.#folder, id)
   }
 
   #isInPool(place: ChunkLocation): boolean {
@@ -70,4 +67,31 @@ export class Claims {
     if (file !== undefined) return files.folderOf(file) === this.#folder
     return segments.poolOf(place.segment) === this.#pool
   }
+}
+
+/**
+ * Stores a copy of each of these chunks that the store reads from a file of another pool.
+ * @param folder The folder of the store's hard links in the pool that needs the chunks.
+ */
+export async function keepApart(
+  store: CollectionPorts,
+  folder: string,
+  ids: readonly ChunkId[],
+): Promise<void> {
+  const places = await store.places(ids)
+  for (const [at, id] of ids.entries()) {
+    const place = places[at]
+    if (place?.link === undefined || !(await isInOtherPool(store, folder, id))) continue
+    const frame = await store.chains.read(id)
+    if (frame instanceof Uint8Array) await store.replace(id, () => ({ frame, chunkBytes: place.chunkBytes }))
+  }
+}
+
+async function isInOtherPool(
+  { chains, files }: CollectionPorts,
+  folder: string,
+  id: ChunkId,
+): Promise<boolean> {
+  const file = fileOf((await chains.entriesOf(id, 'also absent'))?.at(-1)?.[1])
+  return file !== undefined && files.folderOf(file) !== folder && !files.isInDataFolder(file)
 }

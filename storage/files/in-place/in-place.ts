@@ -25,7 +25,7 @@ import type { DiskSize } from '../../images/merkle.ts'
 import { isZeros } from '../../zeros.ts'
 import type { NewRecord } from '../chunks/chunk-chains.ts'
 import { type CollectionPorts, entriesIn, keepBases } from '../chunks/garbage-collection.ts'
-import { Claims, type Needed } from './claims.ts'
+import { Claims, keepApart, type Needed } from './claims.ts'
 import { type HeldFile, NO_FILE } from './held-files.ts'
 import { punchHoles } from '../system/sparse-files.ts'
 import { readAt } from '../system/bad-sectors.ts'
@@ -119,6 +119,10 @@ export class InPlace {
 
   claimsOf(folder: string, needed: Needed): Promise<Claims> {
     return Claims.of(this.#store, folder, needed)
+  }
+
+  keepApart(folder: string, ids: readonly ChunkId[]): Promise<void> {
+    return keepApart(this.#store, folder, ids)
   }
 
   /**
@@ -353,7 +357,7 @@ export class InPlace {
    * chunk if that should become a reference into the base.
    */
   async #changeRecords(
-    { base, claims, file, held, isInPlace, isTight, marked }: Merging,
+    { base, claims, file, held, isInPlace, marked }: Merging,
     { length: chunkBytes, position }: ChunkAt,
     { newId, oldId, patch }: ComparedChunk,
   ): Promise<Located | undefined> {
@@ -385,7 +389,7 @@ export class InPlace {
         link: { base: located.id, wholeBytes: whole?.frame.length ?? estimate },
       }
     })
-    if (!isTight && (await claims?.isBorrowed(oldId))) {
+    if ((await claims?.isBorrowed(oldId)) && (await this.#store.segments.hasRoom())) {
       const whole = await readWhole()
       await this.#store.replace(oldId, () => whole)
     }

@@ -205,7 +205,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       holdBases: withDone(() => background.holdBases()),
       changePools: withDone((vms: readonly VmId[]) => background.changePools(vms)),
     },
-    deltas: deltasIn(folders.main.stores),
+    deltas: deltasIn(folders),
     outgrown: (vm) => disksOf(vm)?.flatMap(outgrownBy) ?? [],
     hasMovedOn: (vm) => of(vm).upkeep.hasMovedOn(of(vm).setOf('vms', vm)),
     basesOf: (vm) =>

@@ -178,7 +178,9 @@ export class Resolver {
     if (chain.length === 1) return { ...disk, isDamaged: false }
     const deltas = deltasOf(drivers.disks)
     const isUrgent = (): boolean => !this.#isUnasked || !this.#mayBeSlow(point)
-    const made = yield* waitFor<Resolved>((done) => deltas.resolve(chain, disk.bytes, isUrgent, done))
+    const made = yield* waitFor<Resolved>((done) =>
+      deltas.resolve(point.vm, chain, disk.bytes, isUrgent, done),
+    )
     clock.after(UNRECORDED_MS, () => discard([made.image]))
     return made
   }

@@ -80,7 +80,7 @@ class Series {
   }
 
   resolve(chain = this.chain): Promise<Resolved> {
-    return toPromise((done) => this.deltas.resolve(chain, FIRST.length, () => false, done))
+    return toPromise((done) => this.deltas.resolve(VM, chain, FIRST.length, () => false, done))
   }
 
   async isRight(chain = this.chain, content = this.content): Promise<boolean> {

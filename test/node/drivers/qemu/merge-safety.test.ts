@@ -177,6 +177,60 @@ for (const home of [undefined, 'fast'] as const)
     },
   )
 
+/** Has a guest in `bulk` write some chunks, which the store then reads from that guest's base. */
+async function withChunksInBulk(t: ExecutionContext) {
+  const lab = await setUp(t)
+  const { host } = lab
+  host.wishes.set(OTHER, 'bulk')
+  await host.start(OTHER, await host.import(noise(DATA_MIB * MIB, 7)))
+  await host.write(OTHER, rewrite(2))
+  await merged(host, OTHER)
+  await host.kill(OTHER)
+  return lab
+}
+
+const SAME_CHUNKS = [{ at: 0, bytes: 512 * KIB, seed: 2 }]
+
+for (const home of [undefined, 'fast'] as const)
+  test.serial(
+    `a snapshot in ${home ?? 'the data folder'} outlasts the pool of a guest that has written the same chunks`,
+    async (t) => {
+      const { host, unmount } = await withChunksInBulk(t)
+      if (home !== undefined) host.wishes.set(VM, home)
+      await host.start(VM, await host.import(FIRST))
+      await host.write(VM, SAME_CHUNKS)
+      const snapshot = await host.point(VM)
+      await host.write(VM, rewrite(3))
+      await merged(host, VM)
+      await unmount('bulk')
+      t.true((await host.contentOf(snapshot)).equals(applied(FIRST, SAME_CHUNKS)))
+    },
+  )
+
+test.serial(
+  'a snapshot of a sealed overlay outlasts a pool that has the same chunks, and is lost before the merge',
+  async (t) => {
+    const { host, unmount } = await withChunksInBulk(t)
+    host.wishes.set(VM, 'fast')
+    await host.start(VM, await host.import(FIRST))
+    await host.write(VM, rewrite(2))
+    const snapshot = await host.point(VM)
+    await unmount('bulk')
+    await merged(host, VM)
+    t.true((await host.contentOf(snapshot)).equals(applied(FIRST, rewrite(2))))
+  },
+)
+
+test.serial('a snapshot of a small disk outlasts a pool that had its chunks first', async (t) => {
+  const { host, unmount } = await withChunksInBulk(t)
+  const content = noise(256 * KIB, 2)
+  await host.start(VM, await host.import(content))
+  await host.holdBases()
+  const snapshot = await host.point(VM)
+  await unmount('bulk')
+  t.true((await host.contentOf(snapshot)).equals(content))
+})
+
 /** Merges a running guest twice, with a further hard link to the overlay of the second merge, and has it write enough for a third. */
 async function withLinkedOverlay(t: ExecutionContext, folderOfLink: string) {
   const { dataDir, host } = await setUp(t)

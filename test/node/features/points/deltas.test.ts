@@ -150,7 +150,7 @@ test('a fork starts from a replica of deltas while the host is lost', (t) => {
 })
 
 function refuseResolves(mesh: DeltaMesh, at: string): void {
-  deltasOf(mesh.context(at).ports.drivers.disks).resolve = (_chain, _bytes, _isUrgent, done) =>
+  deltasOf(mesh.context(at).ports.drivers.disks).resolve = (_vm, _chain, _bytes, _isUrgent, done) =>
     done(failed({ code: 'DISK_FULL', path: 'chunks' }))
 }
 
@@ -226,7 +226,7 @@ test('two points that are resolved at once are both recorded', (t) => {
 /** Lets no resolve of this host end. @returns For each resolve that begins, whether it is urgent now. */
 function stallResolves(mesh: DeltaMesh, at: string): () => boolean[] {
   const asks: (() => boolean)[] = []
-  deltasOf(mesh.context(at).ports.drivers.disks).resolve = (_chain, _bytes, isUrgent) =>
+  deltasOf(mesh.context(at).ports.drivers.disks).resolve = (_vm, _chain, _bytes, isUrgent) =>
     void asks.push(isUrgent)
   return () => asks.map((isUrgent) => isUrgent())
 }

@@ -2,8 +2,9 @@
 import { stat, statfs } from 'node:fs/promises'
 import type { DiskImage, DiskState } from '../../../../../protocols/disk-state.ts'
 import { failureOf, GodwitError } from '../../../../../protocols/errors.ts'
+import type { VmId } from '../../../../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE } from '../../../../../protocols/limits.ts'
-import { DeltaReader, type DeltaStores } from '../../../../../storage/files/deltas/delta-reader.ts'
+import { DeltaReader } from '../../../../../storage/files/deltas/delta-reader.ts'
 import { joinDeltas, resolveChain } from '../../../../../storage/files/deltas/deltas.ts'
 import { Pace } from '../../../../../storage/files/system/pace.ts'
 import { keepReserve, spareBytes } from '../../../common/host-files.ts'
@@ -14,6 +15,7 @@ import { captureDisks } from './disk-captures.ts'
 import { variablesIn } from '../../firmware-files.ts'
 import { contentOf } from '../files/layers.ts'
 import { diskPath } from '../files/overlays.ts'
+import type { DiskFolders } from '../folder/folders.ts'
 import type { Inventory, Kind } from '../folder/inventory.ts'
 import { checkHeaders, finishFreezes } from '../folder/records.ts'
 import { isShortOfRoom } from '../merging/policy.ts'
@@ -51,7 +53,8 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
   const deltas = previous
     ? { cheapBytes: here.held.sizes.afterBytes * CHEAP_SHARE, spareBytes: await spareBytes(path) }
     : undefined
-  const place = { vm, folder: here.pathOf('vms'), stores: here.stores, turn, reserve, deltas }
+  const stores = { ...here.stores, beforeReuse: here.held.keepApart }
+  const place = { vm, folder: here.pathOf('vms'), stores, turn, reserve, deltas }
   const read = async (heldBytes: readonly number[]): Promise<CapturedDisk[]> => {
     const guest = kind === 'vms' ? await here.runningGuest?.(vm) : undefined
     // Synchronous copies are skipped, because their storage daemon may be running and nothing relies on their capture.
@@ -79,7 +82,8 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
     })
 }
 
-export function deltasIn(stores: DeltaStores & Inventory['stores']): Deltas {
+export function deltasIn(folders: Pick<DiskFolders, 'holding' | 'main'>): Deltas {
+  const { stores } = folders.main
   const { home } = stores.chunks.segmentFiles
   // A VM may have to start from a recovery point on a disk that is nearly full, so computing the point's images from
   // its deltas may use half of the reserved space.
@@ -91,10 +95,11 @@ export function deltasIn(stores: DeltaStores & Inventory['stores']): Deltas {
       await stores.chunks.beginDeltas()
     }),
     join: withDone((deltas: DiskState, diskBytes: number) => joinDeltas(deltas, diskBytes, stores, joining)),
-    resolve: withDone((chain: DiskState, diskBytes: number, isUrgent: () => boolean) => {
+    resolve: withDone((vm: VmId, chain: DiskState, diskBytes: number, isUrgent: () => boolean) => {
       const deltaBytes = chain.slice(1).reduce((sum, { bytes }) => sum + bytes, 0)
       const pace = new Pace(async () => isUrgent() || isShortOfRoom(deltaBytes, await spareBytes(home)))
-      return resolveChain(chain, diskBytes, stores, { ...resolving, pace })
+      const beforeReuse = folders.holding('vms', vm)?.held.keepApart
+      return resolveChain(chain, diskBytes, { ...stores, beforeReuse }, { ...resolving, pace })
     }),
   }
 }

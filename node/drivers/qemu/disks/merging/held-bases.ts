@@ -121,6 +121,14 @@ export class HeldBases {
   }
 
   /**
+   * Stores a copy of each of these chunks that the store has only in another pool. A recovery point of this folder's
+   * VMs then outlasts that pool.
+   */
+  readonly keepApart = async (ids: readonly ChunkId[]): Promise<void> => {
+    if (this.imagesByOwner !== undefined) await this.stores.chunks.inPlace.keepApart(this.folder, ids)
+  }
+
+  /**
    * Reclaims the space of orphans, which are files that the store holds but no disk uses. They remain if the peer
    * crashes between a deletion and its garbage collection, or while a guest keeps the file open.
    */
@@ -184,6 +192,9 @@ export class HeldBases {
       // The store keeps its own compressed copies of a small base's chunks. They take little space, and can be served
       // without being compressed again.
       const isLarge = dataBytesOf(manifest) >= this.sizes.smallBaseBytes
+      if (!isLarge)
+        for await (const indexes of batchesOf(manifest))
+          await this.keepApart(indexes.map((index) => chunkAt(manifest, index) as ChunkId))
       const { damaged, held } = isLarge
         ? await this.#holdAll(manifest, path, isBase)
         : { damaged: 0, held: 0 }
