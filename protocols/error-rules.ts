@@ -538,6 +538,14 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
         ? `godwit join --site ${site}`
         : `godwit token create${why === 'not-new' ? ' --site SITE' : ''}, on a peer of the mesh`,
   },
+  TRUST_UNDECIDED: {
+    retry: false,
+    exit: 2,
+    say: (f) =>
+      `site ${f.site} is new, so say whether it is trusted. With --trusted, root on its hosts can enter and delete the VMs of all ` +
+      'sites. With --limited, it manages only itself, and cannot recover the VMs of a lost site',
+    next: (f) => `godwit token create --site ${f.site} --limited, or --trusted`,
+  },
   SITE_NEW: {
     retry: false,
     exit: 4,
@@ -572,7 +580,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 3,
     say: () =>
       'this machine is no operator of the mesh: it has not logged in, was removed, or its rights have ended',
-    next: () => 'godwit token create --role operator on a peer, then godwit login here',
+    next: () => 'godwit token create --role operator --mesh on a peer, then godwit login here',
   },
   PEER_STRANGE: {
     retry: false,

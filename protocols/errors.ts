@@ -133,6 +133,8 @@ export type Failure =
       /** The site that the token is for. */
       site?: string
     }
+  /** A token for the new site `site` was requested without saying whether that site is trusted or limited. */
+  | { code: 'TRUST_UNDECIDED'; site: string }
   /** `sites` lists the sites that the mesh has. */
   | { code: 'SITE_NEW'; site: string; sites: string[] }
   /**

@@ -403,7 +403,8 @@ export const FEATURES: readonly Feature[] = [
   {
     level: SAFE_DEFAULTS,
     name: 'safe defaults',
-    gates: 'nothing yet',
+    gates:
+      'a token without a choice of trust founds a limited site; the tokens of an operator end with its rights',
     until: 'the rules of level 45 apply',
   },
 ]

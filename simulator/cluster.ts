@@ -259,8 +259,10 @@ export class Cluster {
     const again = (now = attempts): void =>
       void this.world.after(AGAIN_MS, () => this.join(host, by, done, now))
     // If the mesh gives new sites only limited trust, a host can join a site only with a token that names that site.
-    const named = by.node?.context.agreement.mesh.state.newSites === undefined ? '' : host.terms.site
-    this.ask<{ token: string }>(by, 'token.create', { site: named, expiryMs: 600_000 }, (made) => {
+    // Otherwise a site that the host founds is trusted.
+    const limitsAll = by.node?.context.agreement.mesh.state.newSites !== undefined
+    const order = limitsAll ? { site: host.terms.site } : { site: '', limited: false }
+    this.ask<{ token: string }>(by, 'token.create', { ...order, expiryMs: 600_000 }, (made) => {
       if (!made.ok) return again()
       const token = must(decodeToken(made.value.token))
       this.joinWith(host, token, attempts, (joined) => {

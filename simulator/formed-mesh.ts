@@ -73,7 +73,7 @@ export function formedMesh(
       nowMs: wallMs,
     }
     const open = { id, siteName: '', expiresMs: wallMs + EXPIRY_MS, issuer: founder.peer, makesRoom: true }
-    apply({ kind: 'token-create', ...token, ...open })
+    apply({ kind: 'token-create', ...token, ...open, limited: false })
     const terms = { ...each, addresses: [...each.addresses], tokenId: id, newSite: newSiteId(dice) }
     const { site, founder: foundsSite } = apply({ kind: 'admit', ...token, ...terms }) as Admission
     identities.push({ identity: identityOf(each, site, false), foundsSite })

@@ -57,7 +57,7 @@ export function chosenLogin(env: Env): { readonly name: string; readonly login: 
   if (names.length === 0 || (name === UNNAMED && env['GODWIT_OPERATOR_FILE']))
     usage(
       'this machine is not an operator of any mesh yet',
-      'godwit login, with a token of: godwit token create --role operator',
+      'godwit login, with a token of: godwit token create --role operator --mesh',
     )
   const why = name === UNNAMED ? 'this machine has several logins' : `this machine has no login named ${name}`
   return usage(`${why} (${names.join(', ')})`, `godwit --mesh ${names[0]} COMMAND`)

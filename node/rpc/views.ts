@@ -1042,7 +1042,9 @@ export const statusView = z.object({
     .describe('the last failure of each background loop of this peer; missing from older peers'),
   problems: z.array(problemView).describe('what an operator should look at, the worst first'),
   newLimitedSites: limitedView.describe('what a site gets that joins with a limited token'),
-  newSites: limitedView.describe('what a site gets that joins with a plain token; absent: it is trusted'),
+  newSites: limitedView.describe(
+    'what a new site gets, if the mesh limits all new sites; absent: each token says whether its site is trusted',
+  ),
   unconfirmedRecovery: unconfirmedView
     .optional()
     .describe("of the mesh's group, which this peer has declined"),

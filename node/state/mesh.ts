@@ -152,7 +152,7 @@ const issuer = since(WAYS_BACK, optional(peerId))
 export const formerLabels = since(WAYS_BACK, optional(spareFields.labels))
 export const tokenTerms = {
   sponsor,
-  /** Whether a site that is founded with the token is limited. If absent, `newSites` decides. */
+  /** Whether a site that is founded with the token is limited. If absent, `foundsLimited` decides. */
   limited: since(SITE_RIGHTS, optional(boolean)),
   /** The time at which the rights expire for the operator that the token admits. */
   endsMs,
@@ -276,14 +276,14 @@ const stateShape = record({
   queue: since(FLEETS, optional(queue)),
   networks: since(NETWORKS, optional(networks)),
   fleets: since(FLEETS, optional(meshFleets)),
-  /** The limits of a new site that joins with a plain token. If they are absent, such a site is trusted. */
+  /** The limits of new sites, if the mesh limits them all. A token must then name the existing site that it is for. */
   newSites: limits,
   spares: since(UNATTENDED, optional(spares)),
   recoveryKey,
   successor,
   /** The admissions of peers and operators that have left (sponsors.ts). */
   departed: since(WAYS_BACK, optional(list(record({ id: peerId, by: peerId, atMs: wallMs }), DEPARTED_MAX))),
-  /** The limits of a new site that joins with a limited token, while `newSites` is absent. */
+  /** The limits of a new site that is limited, while `newSites` is absent. */
   newLimitedSites: since(WAYS_BACK, limits),
   pins: since(IMAGE_COPIES, optional(meshPins)),
   /** The newest arming of each VM that has had `failover: site`. Read it with site-leases.ts. */

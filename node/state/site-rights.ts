@@ -2,7 +2,7 @@
  * The rights of a site's hosts at other sites (docs/guides/access.md). A site without `limits` is *trusted*: it is an
  * admin of the mesh. A *limited* site is an admin of itself, and has only the further rights that it was granted.
  */
-import { SITE_RIGHTS } from '../../protocols/features.ts'
+import { SAFE_DEFAULTS, SITE_RIGHTS } from '../../protocols/features.ts'
 import { name, type PeerId, ulid } from '../../protocols/ids.ts'
 import { NETWORKS_MAX, SITE_GRANTS_MAX } from '../../protocols/limits.ts'
 import { list, type Of, oneOf, optional, record, since } from '../../protocols/shape.ts'
@@ -28,6 +28,13 @@ type Mesh = {
 /** Returns the limits with which a limited site is founded. */
 export const limitsOfNewSite = (mesh: { newSites?: Limits; newLimitedSites?: Limits }): Limits =>
   mesh.newSites ?? mesh.newLimitedSites ?? NO_GRANTS
+
+/** Whether the site that a token founds is limited. Only a token whose maker has said so founds a trusted site. */
+export const foundsLimited = (
+  mesh: { newSites?: Limits },
+  token: { limited?: boolean | undefined },
+  level: number,
+): boolean => token.limited ?? (level >= SAFE_DEFAULTS || mesh.newSites !== undefined)
 
 export const isLimited = ({ sites }: Pick<Mesh, 'sites'>, site: string): boolean =>
   sites[site]?.limits !== undefined

@@ -7,7 +7,7 @@ const LEASE = '30 s'
 
 const HOW_TO_ARM: Partial<Record<CauseCode, string>> = {
   'no-third-site':
-    'add a host at a third site, with godwit token create --site NAME and godwit join. A small machine without VMs is enough',
+    'add a host at a third site, with godwit token create --site NAME --trusted and godwit join. A small machine without VMs is enough',
   'no-holder': 'send its replicas to another site, with godwit vm protect VM --replica SITE',
 }
 

@@ -365,7 +365,12 @@ export const ERRANDS: readonly (readonly string[])[] = [
     `vm delete ${OFFICE}/kiosk --yes`,
     'fleet delete kiosk --yes',
   ],
-  ['token create', 'token create --role viewer', 'token create --role admin'],
+  [
+    'token create',
+    'token create --role viewer',
+    'token create --role admin --mesh',
+    'token create --site new --limited',
+  ],
   ['peer sleep harbour-3', 'peer wake harbour-3'],
   [
     'vm create diary --site harbour --image base',

@@ -119,7 +119,10 @@ test.serial('what the log has lost of a VM its grant says, and no guest runs twi
 
 test.serial('the log of a group with others comes back empty, and is filled by them', async (t) => {
   const heron = await mesh.peer('heron', 'hill')
-  const { token } = await mesh.ask<{ token: string }>(crane, 'token.create', { expiryMs: 600_000 })
+  const { token } = await mesh.ask<{ token: string }>(crane, 'token.create', {
+    expiryMs: 600_000,
+    limited: false,
+  })
   must(await mesh.godwit(heron, ['join', '--site', 'hill'], { input: token }))
   await mesh.up(heron)
   const follows = async (): Promise<boolean> =>

@@ -151,7 +151,9 @@ test('with Tang it waits after a power cut of both hosts, and is no new box', as
   await host.awaits(`curl -fs ${SERVERS.partner.address}/adv && curl -fs ${SERVERS.office.address}/adv`)
   await follow('Unlock with Tang')
   const thumbprint = await host.do('tang-show-keys')
-  await host.do('mkdir /etc/godwit/join; godwit token create --site aalst -q >/etc/godwit/join/token')
+  await host.do(
+    'mkdir /etc/godwit/join; godwit token create --site aalst --trusted -q >/etc/godwit/join/token',
+  )
   await setLinks({ partner: false, office: false })
   await host.cutPower()
   await waits(t)

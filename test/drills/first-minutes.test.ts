@@ -83,7 +83,7 @@ test('four commands lead to a shell in the guest', async (t) => {
 
 test('a second site joins', async (t) => {
   const mast = await mesh.peer('mast', 'hill', { driver: 'tcg', memoryMiB: 2_048 })
-  await godwit('join', (await godwit('token create --site hill')).out, mast)
+  await godwit('join', (await godwit('token create --site hill --trusted')).out, mast)
   await mesh.up(mast)
   // The first report of the new site follows a moment after its peer is seen.
   await t.notThrowsAsync(

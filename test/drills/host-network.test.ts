@@ -55,7 +55,7 @@ withNamespaces(
         `ip -n ${space} link set wire up`,
       ]),
     ])
-    const token = must(await mesh.godwit(quay, ['token', 'create', '--site', 'hill'])).out
+    const token = must(await mesh.godwit(quay, ['token', 'create', '--site', 'hill', '--trusted'])).out
     must(await mesh.godwit(mast, ['join'], { input: token }))
     await until('quay to publish its address', async () =>
       must(await mesh.godwit(quay, ['peer', 'show', 'quay', '--json'])).out.includes('/ip6/3fff::1/tcp/4710'),
@@ -75,7 +75,7 @@ withNamespaces(
       until('a bulk socket', async () => (await run(sockets)).includes('[3fff::1]:4712')),
     ])
 
-    const login = must(await mesh.godwit(quay, ['token', 'create', '--role', 'operator'])).out
+    const login = must(await mesh.godwit(quay, ['token', 'create', '--role', 'admin', '--mesh'])).out
     const env = { XDG_CONFIG_HOME: join(mesh.folder, 'laptop') }
     must(await mesh.godwit(mast, ['login'], { input: login, env }))
     t.regex(must(await mesh.godwit(mast, ['--peer', '3fff::1', 'peer', 'list'], { env })).out, /mast/)

@@ -30,7 +30,7 @@ const laptop = (line: string, options: RunOptions = {}): Promise<Ran> =>
 
 /** @returns The token, which is used up. */
 async function logIn(name: string, peer: Peer): Promise<string> {
-  const { out: input } = must(await at(peer, 'token create --role operator'))
+  const { out: input } = must(await at(peer, 'token create --role admin --mesh'))
   await until('the login', async () => (await laptop(`login ${name}`, { input })).code === 0)
   return input
 }

@@ -22,7 +22,7 @@ async function openHole(t: ExecutionContext, more = ''): Promise<Sites> {
 
 async function join(sites: Sites): Promise<string> {
   await sites.mesh.form(sites.peer('tower'))
-  const { out: input } = await sites.godwit('tower', 'token create -q')
+  const { out: input } = await sites.godwit('tower', 'token create --trusted -q')
   const { err } = must(await sites.mesh.godwit(sites.peer('mast'), ['join', '--site', 'hill'], { input }))
   await sites.mesh.up(sites.peer('mast'))
   await until('the peers to connect', async () =>

@@ -84,7 +84,7 @@ test.serial('root at a shop is refused all that concerns others, and gets none o
     'peer drain south-1',
     'site grant north --trusted',
     'token create',
-    'token create --role admin',
+    'token create --role admin --mesh',
     'project create mine',
     'network create mine --subnet 10.77.0.0/16',
   ]

@@ -268,7 +268,7 @@ inDebian(
     const prefix: string[] = []
     const office = await mesh.peer('office', 'office', { prefix })
     await mesh.form(office)
-    const token = await type(office, 'token create --site aalst -q')
+    const token = await type(office, 'token create --site aalst --trusted -q')
     await mesh.kill(office)
 
     cpSync(newest('godwit_*_amd64.deb'), join(machine.root, PACKAGE))

@@ -66,7 +66,7 @@ const withProxy = (peer: Peer, proxy: string): Peer => ({
 })
 
 async function joins(peer: Peer): Promise<Ran> {
-  const { out } = await sites.godwit('tower', 'token create -q')
+  const { out } = await sites.godwit('tower', 'token create --trusted -q')
   return sites.mesh.godwit(peer, ['join', '--site', peer.site], { input: out })
 }
 

@@ -155,6 +155,9 @@ test.serial(
 )
 
 async function joined(issuer: Peer, peer: Peer): Promise<number> {
-  const { token } = await mesh.ask<{ token: string }>(issuer, 'token.create', { expiryMs: 60_000 })
+  const { token } = await mesh.ask<{ token: string }>(issuer, 'token.create', {
+    expiryMs: 60_000,
+    limited: false,
+  })
   return (await mesh.godwit(peer, ['join', '--site', peer.site], { input: token })).code
 }

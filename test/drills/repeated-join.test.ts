@@ -20,7 +20,8 @@ test('the first peer of a site repeats its join with a new token, after a second
   const gull = await mesh.peer('gull', 'moor')
   const tern = await mesh.peer('tern', 'moor')
   await mesh.form(crane, heron)
-  const create = (issuer: Peer): Promise<{ token: string; id: string }> => mesh.ask(issuer, 'token.create')
+  const create = (issuer: Peer): Promise<{ token: string; id: string }> =>
+    mesh.ask(issuer, 'token.create', { limited: false })
   const join = (peer: Peer, input: string, site = 'moor'): Promise<Ran> =>
     mesh.godwit(peer, ['join', '--site', site], { input })
 

@@ -70,7 +70,7 @@ test.serial('a guest is entered with a key of each kind, or from its own site', 
 
 test.serial('a laptop signs too', async (t) => {
   t.timeout(SLOW_MS)
-  const input = (await sites.godwit('tower', 'token create --role operator')).out
+  const input = (await sites.godwit('tower', 'token create --role admin --mesh')).out
   await until('the login', async () => (await type('laptop', 'login', '', { input })).code === 0)
   const local = { ...sites.peer('quay'), config: '/dev/null', prefix: sites.machine('harbour/client').prefix }
   const port = /operatorListen.*?tcp\/(\d+)/s.exec(readFileSync(sites.peer('quay').config, 'utf8'))?.[1]

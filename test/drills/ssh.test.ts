@@ -30,6 +30,7 @@ test.before(async (t) => {
   await sites.mesh.form(...sites.mesh.peers)
   await sites.godwit('tower', 'network create shop --subnet 10.77.0.0/16')
   const { token } = await sites.mesh.ask<{ token: string }>(sites.peer('tower'), 'token.create-operator', {
+    rights: { role: 'admin' },
     expiryMs: 600_000,
   })
   await until('the login', async () => (await atLaptop('login', { input: token })).code === 0)

@@ -175,7 +175,10 @@ test.serial('from a laptop, a command reads and writes the files of the laptop',
     mesh.godwit(crane, ['--peer', 'crane', ...args, '-o', 'json'], { env })
   let token = ''
   await until('the mesh to know operators', async () => {
-    const made = await mesh.try<{ token: string }>(crane, 'token.create-operator', { expiryMs: 600_000 })
+    const made = await mesh.try<{ token: string }>(crane, 'token.create-operator', {
+      expiryMs: 600_000,
+      rights: { role: 'admin' },
+    })
     if (made.ok) ({ token } = made.value)
     return made.ok
   })

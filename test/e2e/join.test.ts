@@ -23,7 +23,7 @@ test.before('a mesh of two', async () => {
 test.after.always(() => mesh.close())
 
 const create = (issuer: Peer, expiryMs = 60_000): Promise<Made> =>
-  mesh.ask<Made>(issuer, 'token.create', { expiryMs })
+  mesh.ask<Made>(issuer, 'token.create', { expiryMs, limited: false })
 
 const stateOf = async (id: string): Promise<string | undefined> =>
   (await mesh.ask<TokenView[]>(crane, 'token.list')).find((each) => each.id === id)?.state

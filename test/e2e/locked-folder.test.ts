@@ -31,7 +31,7 @@ test.before('a box has a valid token in its folder for the first boot', async ()
   token = join(mesh.folder, 'token')
   appendFileSync(box.config, `joinDir: ${mesh.folder}\n`)
   await mesh.form(box)
-  writeFileSync(token, must(await type('token create --site shop -q')).out)
+  writeFileSync(token, must(await type('token create --site shop --trusted -q')).out)
 })
 test.after.always(() => mesh.close())
 

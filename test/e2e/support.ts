@@ -165,7 +165,11 @@ export class Mesh {
       let token = ''
       // It is refused until the first entry of the mesh is committed.
       await until('a token', async () => {
-        const made = await this.try<{ token: string }>(first, 'token.create', { expiryMs: 600_000 })
+        const order = { expiryMs: 600_000 }
+        let made = await this.try<{ token: string }>(first, 'token.create', { ...order, limited: false })
+        // The releases before 0.2.0 know no limited sites, and refuse the parameter.
+        if (!made.ok && first.launcher !== LAUNCHER && made.failure.code === 'USAGE')
+          made = await this.try(first, 'token.create', order)
         if (made.ok) ({ token } = made.value)
         return made.ok
       })

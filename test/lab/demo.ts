@@ -186,7 +186,13 @@ async function main(demo: Demo): Promise<object> {
   await demo.godwit(quay, ['init', '--site', 'harbour'])
   await demo.up(quay)
   for (const peer of [mole, mast]) {
-    const { token } = await demo.item<{ token: string }>(quay, ['token', 'create', '--expiry', '10m'])
+    const { token } = await demo.item<{ token: string }>(quay, [
+      'token',
+      'create',
+      '--trusted',
+      '--expiry',
+      '10m',
+    ])
     await demo.godwit(peer, ['join', '--site', peer.site], token)
     await demo.up(peer)
     report(`${peer.site}/${peer.name} joined with a single-use token`)

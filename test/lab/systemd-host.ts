@@ -61,7 +61,7 @@ export class Host {
 
   /** Another peer of the mesh in the same machine, so that the first one can leave. */
   async joinedBySecond(): Promise<void> {
-    await this.do('sh', '-c', `godwit token create --site hill -q | godwit join ${SECOND}`)
+    await this.do('sh', '-c', `godwit token create --site hill --trusted -q | godwit join ${SECOND}`)
     const path = `--setenv=PATH=${/PATH=(.*)/.exec(DROP_IN)?.[1] ?? ''}`
     await this.do('systemd-run', '--unit', 'second', path, 'godwit', 'up', ...SECOND.split(' '))
     await until(

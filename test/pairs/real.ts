@@ -131,7 +131,10 @@ class RealStage implements Stage {
       const groups = await mesh.ask<GroupView[]>(first, 'raft.list')
       return groups.every(({ role, voters }) => role === 'copy' || voters.length >= SITES[0].peers)
     })
-    const { token } = await mesh.ask<{ token: string }>(first, 'token.create-operator', { expiryMs: 600_000 })
+    const { token } = await mesh.ask<{ token: string }>(first, 'token.create-operator', {
+      expiryMs: 600_000,
+      rights: { role: 'admin' },
+    })
     await until('the login', async () => (await this.#atLaptop(['login'], token)).code === 0)
   }
 

@@ -68,7 +68,7 @@ test.serial('token create --sites replaces the tokens that a recovery of the mes
 })
 
 test.serial(
-  'site grant --all reaches the sites of limited tokens, and leaves plain tokens alone',
+  'site grant --all reaches the new sites that are limited, and leaves trusted ones alone',
   async (t) => {
     const shops = new Shops(t, 1)
     await shops.play(async () => {
@@ -78,10 +78,10 @@ test.serial(
       }
       const before = await shops.token('--site before --limited')
       await shops.type('network create lan --subnet 10.77.0.0/16')
-      t.regex(await shops.type('site grant --all --network lan'), /plain token still founds a trusted site/)
+      t.regex(await shops.type('site grant --all --network lan'), /a token with --trusted gives all rights/)
       await shops.type('site grant --all --role viewer --site office')
       t.regex(await joins('before', before), /limited, viewer of office, .*network lan/)
-      t.regex(await joins('plain', await shops.token('--site plain')), /plain +trusted/)
+      t.regex(await joins('friend', await shops.token('--site friend --trusted')), /friend +trusted/)
       await shops.type('site grant --all --site office --undo')
       t.regex(
         await joins('after', await shops.token('--site after --limited')),

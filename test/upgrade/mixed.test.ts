@@ -202,7 +202,10 @@ function questions(
     'fleet.publish': { ...aboutNothing('fleet.publish'), refused: ['NO_SOURCE'] },
     'token.create': { params: { expiryMs: 60_000 } },
     'token.create-viewer': { params: { name: `viewer-${n}` }, refused: ['FEATURE_OFF'] },
-    'token.create-operator': { params: { expiryMs: 60_000 }, refused: ['FEATURE_OFF'] },
+    'token.create-operator': {
+      params: { expiryMs: 60_000, rights: { role: 'admin' } },
+      refused: ['FEATURE_OFF'],
+    },
   }
 }
 

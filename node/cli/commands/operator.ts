@@ -14,7 +14,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
     name: 'login',
     summary: 'Let this machine give commands to a mesh without joining it',
     about:
-      'Reads a token of `godwit token create --role operator` from standard input, --token-file or GODWIT_TOKEN. Then the commands of its role ' +
+      'Reads a token of `godwit token create --role ROLE` from standard input, --token-file or GODWIT_TOKEN. Then the commands of its role ' +
       'work as on a peer: godwit --peer HOST COMMAND, or godwit --mesh NAME COMMAND. Files that it names are those of this machine.',
     arguments: [
       { ...LOGIN, summary: 'your name for the mesh, if this machine serves several', optional: true },
@@ -146,6 +146,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
     name: 'operator remove',
     aliases: ['rm'],
     summary: 'Remove an operator: all peers refuse that machine from now on',
+    about: 'It also revokes the unused tokens and the viewer tokens that this operator has made.',
     arguments: [{ name: 'operator', summary: 'name or id, as in operator list' }],
     examples: [['operator remove anna-laptop', 'the machine was lost']],
     timeout: '10s',
@@ -155,7 +156,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
 ]
 
 async function operatorToken(session: Session): Promise<string> {
-  const next = 'godwit token create --role operator, on a peer of the mesh'
+  const next = 'godwit token create --role operator --mesh, on a peer of the mesh'
   // Whitespace is removed, because a terminal or a mail may have wrapped the token.
   const token = (await readToken(session, { what: 'token', next, isWhole: () => true })).replaceAll(
     /\s+/g,
@@ -171,5 +172,8 @@ async function operatorToken(session: Session): Promise<string> {
 function withOperatorAdvice(error: unknown): never {
   const envelope = envelopeOf(error, '')
   if (envelope.code !== 'TOKEN_REFUSED') throw error
-  throw new Refused({ ...envelope, next: 'godwit token create --role operator, on a peer of the mesh' })
+  throw new Refused({
+    ...envelope,
+    next: 'godwit token create --role operator --mesh, on a peer of the mesh',
+  })
 }

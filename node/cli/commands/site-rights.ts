@@ -112,12 +112,10 @@ async function grant(session: Session): Promise<number> {
 
 /** Says which of the sites that join later a grant leaves out. */
 function noteLaterSites(session: Session, { newLimitedSites, newSites }: StatusView, isTrust: boolean): void {
-  if (isTrust) session.note('a site that joins with a limited token will still be limited')
+  if (isTrust) session.note('a site that joins without --trusted in its token will still be limited')
   else if (newSites !== undefined) return
   else if (newLimitedSites !== undefined)
-    session.note(
-      'of the new sites, this concerns those with a limited token; a plain token still founds a trusted site',
-    )
+    session.note('of the new sites, this concerns the limited ones; a token with --trusted gives all rights')
   else if (session.has('all'))
     session.warn(['sites that join later are left out until all peers are upgraded; repeat the command then'])
 }

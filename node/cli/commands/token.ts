@@ -4,8 +4,8 @@ import { parseDuration } from '../../base/duration.ts'
 import type { Answered } from '../../endpoints/control/client.ts'
 import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
-import { usage } from '../failures.ts'
-import { agreed, DRY_RUN, YES_AT_TERMINAL } from '../input/confirmation.ts'
+import { envelopeOf, usage } from '../failures.ts'
+import { agreed, asksOperator, DRY_RUN, isYes, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
@@ -21,14 +21,14 @@ export const TOKEN_COMMANDS: readonly Command[] = [
     name: 'token create',
     summary: 'Create a token for a peer that joins, an operator at another machine, or a viewer',
     about:
-      'Prints only the token to standard output, so you can redirect it. The first token for a viewer closes the status endpoints ' +
-      'of all peers to requests without one; /healthz and /readyz stay open.',
+      'Prints only the token to standard output, so you can redirect it. For a new site, say whether it is --trusted or --limited; at a ' +
+      'terminal the command asks. A token without --site and without that choice joins any existing site, or founds a limited one.',
     options: [
       {
         flags: '--role <role>',
         summary:
-          'peer: it admits one peer. The others admit one machine with that role in --project, --site or --mesh. Without these, operator ' +
-          'and admin may use every command, and viewer opens the status endpoints to browsers and programs',
+          'peer: it admits one peer. The others admit one machine with that role in --project, --site or --mesh. Without these, viewer ' +
+          'opens the status endpoints to browsers and programs',
         choices: ['peer', 'operator', 'viewer', 'admin'],
         otherwise: 'peer',
       },
@@ -38,8 +38,11 @@ export const TOKEN_COMMANDS: readonly Command[] = [
         summary: 'the peer joins this site only, or the role holds there only',
         complete: 'site',
       },
-      { flags: '--limited', summary: 'the site that the peer founds reads and changes only itself' },
-      { flags: '--trusted', summary: 'that site has all rights, although new sites are limited' },
+      { flags: '--limited', summary: 'a new site manages only itself, and cannot recover a lost site' },
+      {
+        flags: '--trusted',
+        summary: 'root at a new site manages the whole mesh, and can recover a lost site',
+      },
       {
         flags: '--sites <file>',
         summary: 'a token for each row of this CSV file, by its columns name and host; the sites are limited',
@@ -68,9 +71,12 @@ export const TOKEN_COMMANDS: readonly Command[] = [
       },
     ],
     examples: [
-      ['token create', 'valid for any site, for three hours'],
+      ['token create', 'valid for any site, for three hours; a new site is limited'],
       ['token create --site shop-17 --limited', 'the new site commands only itself'],
-      ['token create --site hill --expiry 10m > token', 'valid for site hill, for ten minutes'],
+      [
+        'token create --site hill --trusted --expiry 10m > token',
+        'hill manages all sites; valid for ten minutes',
+      ],
       ['token create --sites shops.csv --to tokens', 'for hosts that join without a keyboard'],
       ['token create --replaces shop-17/quay --force > token', 'for the spare of a dead host'],
       [
@@ -96,7 +102,12 @@ export const TOKEN_COMMANDS: readonly Command[] = [
       if (session.has('limited') || session.has('trusted'))
         usage('--limited and --trusted are for tokens of peers')
       if (isForPage) return createForViewer(session)
-      return createForOperator(session, scope && ({ role, ...scope } as Rights))
+      if (scope === undefined)
+        return usage(
+          `--role ${role} needs a scope: --project NAME, --site NAME, or --mesh for the whole mesh`,
+          `godwit token create --role ${role} --mesh`,
+        )
+      return createForOperator(session, { role, ...scope } as Rights)
     },
   },
   {
@@ -159,12 +170,34 @@ async function createForPeer(session: Session): Promise<number> {
     return (await import('../boxes/site-tokens.ts')).writeSiteTokens(session, table, expiryOf(expiry ?? '1y'))
   const expiryMs = expiryOf(expiry ?? '3h')
   const limited = session.has('trusted') ? false : session.has('limited') || undefined
-  const answered = await session.ask('token.create', { site, expiryMs, limited })
-  const { expiresAt, id } = answered.value
+  const create = (isLimited: boolean | undefined) =>
+    session.ask('token.create', { site, expiryMs, limited: isLimited })
+  const answered = await create(limited).catch(async (error: unknown) => {
+    if (envelopeOf(error, '').code !== 'TRUST_UNDECIDED' || !asksOperator(session)) throw error
+    return create(!(await isToBeTrusted(session, site ?? '')))
+  })
+  const { expiresAt, founds, id } = answered.value
   return print(session, answered, [
     `token ${id} admits one peer${site === undefined ? '' : ` to site ${site}`} until ${expiresAt}`,
+    ...(founds === undefined ? [] : [`a site that it founds is ${FOUNDED[founds]}`]),
     `on the new peer: godwit join --site ${site ?? 'NAME'}, with the token on standard input`,
   ])
+}
+
+const FOUNDED = {
+  trusted: 'trusted: root on its hosts can manage the whole mesh',
+  limited: 'limited: it manages only itself',
+}
+
+/** Asks at the terminal whether a new site is trusted. The question goes to stderr, so it also works in a pipe. */
+function isToBeTrusted(session: Session, site: string): Promise<boolean> {
+  session.io.err(
+    `Site ${site} is new, and can be trusted or limited.\n` +
+      '  trusted: root on its hosts can enter, change and delete the VMs of all sites.\n' +
+      '  limited: it manages only itself, and has no vote in the mesh. In a recovery, it cannot take over the VMs of\n' +
+      '           a lost site by itself, and cannot use site recover --recover-mesh.\n',
+  )
+  return isYes(session, `Trust ${site}? Otherwise it is limited.`)
 }
 
 async function createForSpare(session: Session, name: string, expiryMs: number): Promise<number> {
@@ -200,7 +233,7 @@ async function createForSpare(session: Session, name: string, expiryMs: number):
   ])
 }
 
-async function createForOperator(session: Session, rights: Rights | undefined): Promise<number> {
+async function createForOperator(session: Session, rights: Rights): Promise<number> {
   if (session.text('name') !== undefined)
     usage('this token has no --name: the machine names itself at godwit login')
   const expiryMs = expiryOf(session.text('expiry') ?? '3h')
@@ -209,10 +242,10 @@ async function createForOperator(session: Session, rights: Rights | undefined): 
     rights,
     forMs: lifetimeOf(session),
   })
-  const { ALL_RIGHTS, describeRights } = await import('../../state/rights.ts')
+  const { describeRights } = await import('../../state/rights.ts')
   const { expiresAt, id } = answered.value
   return print(session, answered, [
-    `token ${id} admits one operator until ${expiresAt}, as ${describeRights(rights ?? ALL_RIGHTS)}`,
+    `token ${id} admits one operator until ${expiresAt}, as ${describeRights(rights)}`,
     'on the other machine: godwit login, with the token on standard input; then godwit --peer HOST COMMAND',
   ])
 }
@@ -224,7 +257,7 @@ async function createForViewer(session: Session): Promise<number> {
   const { expiresAt, name: called } = answered.value
   const until = expiresAt === '' ? `until godwit token revoke ${called}` : `until ${expiresAt}`
   return print(session, answered, [
-    `token ${called} opens the status endpoints of all peers ${until}; without a token they refuse requests from now on`,
+    `token ${called} opens the status endpoints of all peers ${until}`,
     'in a browser it is the password, with any name; programs send the header Authorization: Bearer TOKEN',
   ])
 }

@@ -77,8 +77,10 @@ async function limitsOnJoining(world: World, sites: readonly string[]): Promise<
     const { newLimitedSites = { grants: [], networks: [] }, newSites } = await world.session.get('status')
     const open = (await world.list('token.list')).filter(({ state }) => state === 'open')
     return sites.map((name) => {
-      const isLimited = open.find(({ role, site }) => role === 'peer' && site === name)?.limited
-      return [name, (isLimited ?? newSites !== undefined) ? (newSites ?? newLimitedSites) : undefined]
+      const token = open.find(({ role, site }) => role === 'peer' && site === name)
+      // A site without a token is limited only if the mesh limits all new sites, because its owner has yet to choose.
+      const isLimited = token === undefined ? newSites !== undefined : token.limited !== false
+      return [name, isLimited ? (newSites ?? newLimitedSites) : undefined]
     })
   } catch (error) {
     if (isDenied(error) || isAway(error)) return []

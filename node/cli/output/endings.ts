@@ -252,6 +252,10 @@ export const ENDINGS: Readonly<Record<string, Ending>> = {
   },
   'token revoke': instead<Answer<'token.revoke'>>(({ id, name, state }) => `token ${name || id} is ${state}`),
   'operator set': below<Named>(({ name }) => `operator ${name} has the rights above`),
-  'operator remove': was('operator', 'removed'),
+  'operator remove': instead<Answer<'operator.remove'>>(({ name, revokedTokens = [] }) =>
+    revokedTokens.length === 0
+      ? `operator ${name} was removed`
+      : `operator ${name} was removed, and the tokens that it made were revoked: ${revokedTokens.join(', ')}`,
+  ),
   'signer create': { otherwise: 'the key was created; the line above is its public part' },
 }

@@ -9,10 +9,10 @@ import { encodeToken } from '../../../protocols/join/token.ts'
 import { DEPUTIES_MAX } from '../../../protocols/limits.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'
+import { attempt, parallel, poll, type Routine, waitFor } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { namesSigners } from '../../state/signers.ts'
-import { isTrusted } from '../../state/site-rights.ts'
+import { foundsLimited, isTrusted } from '../../state/site-rights.ts'
 import type { Spare } from '../../state/spares.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { findCurrent, proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
@@ -29,6 +29,9 @@ import type { Context, Handlers } from './context.ts'
  */
 const SHELF_MS = 7 * 86_400_000
 
+/** How long a token with a choice of trust waits for a new mesh to raise its feature level. */
+const LEVEL_MS = 2_000
+
 export const JOIN_TOKENS = {
   *'token.revoke'(context, { params }) {
     const token = yield* findCurrent(context, () => findInMesh('token', params.name, showTokens(context)))
@@ -38,8 +41,11 @@ export const JOIN_TOKENS = {
   },
 
   *'token.create'(context, { params }) {
+    const { mesh } = context.agreement
     yield* checkTrust(context, params.site, params.limited)
-    return yield* createJoinToken(context, params)
+    const created = yield* createJoinToken(context, params)
+    if (siteNamed(mesh.state, params.site) !== undefined) return created
+    return { ...created, founds: foundsLimited(mesh.state, params, mesh.level) ? 'limited' : 'trusted' }
   },
 
   *'token.listen'(context) {
@@ -108,14 +114,23 @@ function chooseDeputies({ agreement: { mesh }, config, observation }: Context, s
     .slice(0, DEPUTIES_MAX)
 }
 
-/** Refuses a token whose `limited` flag contradicts an existing site, because a peer always has the rights of its site. */
+/**
+ * Refuses a token for a new site whose maker has not said whether that site is trusted. It also refuses a `limited` flag
+ * that contradicts an existing site, because a peer always has the rights of its site.
+ */
 function* checkTrust(context: Context, name: string, limited: boolean | undefined): Routine {
-  if (limited === undefined) return
   const { mesh } = context.agreement
+  if (limited === undefined && (name === '' || siteNamed(mesh.state, name) !== undefined)) return
   yield* tryToCatchUp(context, 'mesh')
+  // A new mesh reaches its feature level a moment after its first election. Before that, the log drops the choice.
+  yield* poll(LEVEL_MS, () => mesh.level >= SITE_RIGHTS)
   if (limited) refuseIf(mesh.lacks(SITE_RIGHTS))
   const site = siteNamed(mesh.state, name)
-  if (site === undefined || limited === (site.limits !== undefined)) return
+  // A limited site may make no token for a new site, which the mesh's log reports with a better reason.
+  const hasChoice = mesh.state.newSites === undefined && isTrusted(mesh.state, context.config.identity.peer)
+  if (site === undefined && limited === undefined && hasChoice)
+    refuse({ code: 'TRUST_UNDECIDED', site: name })
+  if (site === undefined || limited === undefined || limited === (site.limits !== undefined)) return
   const next = limited ? `godwit site limit ${name}` : `godwit site grant ${name} --trusted`
   refuse({ code: 'USAGE', why: `site ${name} exists, and is ${limited ? 'trusted' : 'limited'}`, next })
 }

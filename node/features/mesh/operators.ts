@@ -2,7 +2,7 @@
  * Manages remote operators, who work from machines that run no peer: creates their tokens, admits them, and lists them.
  * Admissions are replicated in the mesh's group, so an admitted operator may use every peer.
  */
-import { SITE_RIGHTS } from '../../../protocols/features.ts'
+import { SAFE_DEFAULTS, SITE_RIGHTS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -11,7 +11,8 @@ import type { Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { OperatorView } from '../../rpc/operations/operators.ts'
 import { basedOn } from '../../state/basis.ts'
-import { siteNamed } from '../../state/mesh.ts'
+import { hasEnded, siteNamed } from '../../state/mesh.ts'
+import { tokensMadeBy } from '../../state/operator-tokens.ts'
 import { projectNamed } from '../../state/projects.ts'
 import { ALL_RIGHTS, describeRights, type Scope, withRights } from '../../state/rights.ts'
 import { changeMesh, proposeMesh, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
@@ -32,6 +33,13 @@ export const OPERATORS = {
     const { rights } = params
     const { config } = context
     const { mesh } = config.identity
+    // The command line of release 0.3.0 sends no rights for `--role operator` without a scope.
+    if (rights === undefined)
+      refuse({
+        code: 'USAGE',
+        why: 'the token of an operator needs a role, and a scope in which that role holds',
+        next: 'godwit token create --role ROLE, with --project, --site or --mesh',
+      })
     if (config.operatorPort === 0)
       refuse({
         code: 'USAGE',
@@ -57,11 +65,7 @@ export const OPERATORS = {
 
   'operator.set': (context, { params }) => retryOutdated(() => setRights(context, params)),
 
-  *'operator.remove'(context, { params }) {
-    const operator = yield* findOperator(context, params.name)
-    yield* proposeMesh(context, { kind: 'operator-remove', operator: operator.id })
-    return operator
-  },
+  'operator.remove': (context, { params }) => removeOperator(context, params.name),
 
   'operator.list': showOperators,
   'operator.places': placesOf,
@@ -74,6 +78,25 @@ export function* admitOperator(context: Context, operator: PeerId, login: Login)
   const nowMs = admissionMs(context, tokenId)
   yield* proposeMesh(context, { kind: 'operator-admit', tokenId, secretHash, nowMs, operator, name })
   return { mesh: config.identity.mesh, peers: placesOf(context) }
+}
+
+/** Removes an operator, and revokes the tokens that it has made and that are still valid. */
+function* removeOperator(context: Context, name: string): Routine<Answer<'operator.remove'>> {
+  const { mesh } = context.agreement
+  const operator = yield* findOperator(context, name)
+  const { nowMs } = context.observation.time()
+  const { admitting, viewers } = tokensMadeBy(mesh.state, operator.id)
+  const revokedTokens = [
+    ...admitting.filter((token) => token.expiresMs >= nowMs).map((token) => token.id),
+    ...viewers.filter((token) => !hasEnded(token, nowMs)).map((token) => token.name),
+  ]
+  // Below this level `operator-remove` leaves the tokens. They are revoked first, so that a failed command can be repeated.
+  if (mesh.level < SAFE_DEFAULTS) {
+    for (const { id } of admitting) yield* proposeMesh(context, { kind: 'token-revoke', id })
+    for (const { id } of viewers) yield* proposeMesh(context, { kind: 'viewer-token-revoke', id })
+  }
+  yield* proposeMesh(context, { kind: 'operator-remove', operator: operator.id })
+  return { ...operator, revokedTokens }
 }
 
 /** Changes an operator's rights. The role or the scope stays as it is if the request leaves it out. */

@@ -39,6 +39,7 @@ import { showMetering } from './metering.ts'
 import { isUnaccepted } from './signers.ts'
 import { type Limits, limitsOfNewSite } from '../../state/site-rights.ts'
 import { WAYS_BACK } from '../../../protocols/features.ts'
+import { exceedsSponsor } from '../../state/operator-tokens.ts'
 import { accessWith, expiryText } from './viewer-tokens.ts'
 import type { Context, Handlers } from './context.ts'
 import { wasReplaced } from '../../../storage/raft-salvage.ts'
@@ -413,6 +414,11 @@ export function showTokens(context: Context): TokenView[] {
     ...agreed,
   }))
   const { operators, tokens } = agreement.mesh.state
+  const stateOf = (token: (typeof tokens)[string]): TokenView['state'] => {
+    if (token.state !== 'open') return token.state
+    if (exceedsSponsor(agreement.mesh.state, token, agreement.mesh.level)) return 'revoked'
+    return token.expiresMs < nowMs ? 'expired' : 'open'
+  }
   const joining = Object.values(tokens).map((token): TokenView => ({
     id: token.id,
     role: token.operator === true ? 'operator' : 'peer',
@@ -421,7 +427,7 @@ export function showTokens(context: Context): TokenView[] {
     ...(token.rights && { rights: token.rights }),
     ...(token.limited !== undefined && { limited: token.limited }),
     expiresAt: new Date(token.expiresMs).toISOString(),
-    state: token.state === 'open' && token.expiresMs < nowMs ? 'expired' : token.state,
+    state: stateOf(token),
     ...(token.operator === true
       ? {
           usedBy: operators?.[token.usedBy]?.name ?? token.usedBy.slice(-8),

@@ -169,7 +169,12 @@ export const MESH = {
   'token.create': {
     params: z.strictObject({
       site: z.string().max(63).default(''),
-      limited: z.boolean().optional().describe('of the site that it founds; absent: as for new sites'),
+      limited: z
+        .boolean()
+        .optional()
+        .describe(
+          'of the site that it founds; required if `site` is new, unless the mesh limits all new sites; absent: limited',
+        ),
       name: plainName.optional().describe('of the peer, unless its operator gives another'),
       ...tokenOrder,
       expiryMs: z
@@ -178,7 +183,12 @@ export const MESH = {
         .max(2 * 366 * 86_400_000)
         .default(3 * 3_600_000),
     }),
-    answer: createdToken,
+    answer: createdToken.extend({
+      founds: z
+        .enum(['trusted', 'limited'])
+        .optional()
+        .describe('the rights of a site that it founds; absent: its site exists'),
+    }),
     kind: 'token-created',
     changes: true,
   },

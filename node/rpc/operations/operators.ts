@@ -34,7 +34,9 @@ export const OPERATORS = {
   'token.create-operator': {
     params: z.strictObject({
       ...tokenOrder,
-      rights: rightsView.optional().describe('all when absent'),
+      rights: rightsView
+        .optional()
+        .describe('required; without a project and a site, the role holds in the whole mesh'),
       forMs,
     }),
     answer: createdToken,
@@ -57,7 +59,12 @@ export const OPERATORS = {
   },
   'operator.remove': {
     params: named,
-    answer: operatorView,
+    answer: operatorView.extend({
+      revokedTokens: z
+        .array(z.string())
+        .optional()
+        .describe('the ids of its unused tokens, and the names of its viewer tokens'),
+    }),
     kind: 'operator',
     changes: true,
   },

@@ -31,9 +31,10 @@ import {
   tokenTerms,
   wallMs,
 } from '../mesh.ts'
+import { exceedsSponsor } from '../operator-tokens.ts'
 import { ISSUER, itself, OPERATOR } from '../proposers.ts'
 import { rights } from '../rights.ts'
-import { limitsOfNewSite } from '../site-rights.ts'
+import { foundsLimited, limitsOfNewSite } from '../site-rights.ts'
 import { sponsorOf } from '../sponsors.ts'
 import { removedSiteOf } from '../site-removal.ts'
 import { spareFields } from '../spares.ts'
@@ -111,6 +112,8 @@ export const ADMISSIONS = {
     by: itself('issuer'),
     uncommitted: 'applied',
     apply(state, { nowMs, makesRoom = false, operator = false, spare, ...made }, { level }) {
+      // A peer that is behind the log still takes requests from an operator who has been removed.
+      if (exceedsSponsor(state, made, level)) return failed({ code: 'OPERATOR_UNKNOWN' })
       for (const token of Object.values(state.tokens)) {
         // A token is kept for a day after it expires, so that a peer that still uses it learns why it is refused.
         if (token.expiresMs + 86_400_000 < nowMs) delete state.tokens[token.id]
@@ -196,6 +199,7 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
     ok({ site: self.site, founder: founds || foundsGroup(state, self), mesh: state.mesh })
   if (token.state === 'used' && token.usedBy === peer && known !== undefined) return again(known)
   if (token.state !== 'open') return refuse(token.state)
+  if (exceedsSponsor(state, token, level)) return refuse('revoked')
   if (known !== undefined && earlier?.usedBy === peer) {
     if (command.nowMs > token.expiresMs) return refuse('expired')
     if (token.siteName !== '' && token.siteName !== state.sites[known.site]?.name) return refuse('site')
@@ -218,10 +222,14 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
   if (Object.keys(state.peers).length >= PEERS_MAX) return failed(tooMany({ say: 'peers' }))
 
   const site = siteNamed(state, siteName)
-  const isLimited = token.limited ?? state.newSites !== undefined
+  const isForLimited = token.limited ?? state.newSites !== undefined
   // A token for a site with limited rights must not admit a peer to just any existing site: the joining peer chooses
   // the site's name, and would get that site's rights.
-  if (site !== undefined && isLimited && (token.siteName === '' || (token.limited === true && !site.limits)))
+  if (
+    site !== undefined &&
+    isForLimited &&
+    (token.siteName === '' || (token.limited === true && !site.limits))
+  )
     return refuse('not-new')
   // The joining peer may hold VMs of a removed site. They belong to that site's id, which only this peer can bring
   // back.
@@ -239,7 +247,7 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
         found: newSite,
       })
     }
-    const limits = isLimited && { limits: limitsOfNewSite(state) }
+    const limits = foundsLimited(state, token, level) && { limits: limitsOfNewSite(state) }
     state.sites = including(state.sites, { id: newSite, name: siteName, founder: peer, ...limits })
   } else if (hasPeer(state, site.id, (each) => each.name === peerName && each.id !== peer)) {
     return failed({ code: 'NAME_TAKEN', what: 'peer', name: `${siteName}/${peerName}` })

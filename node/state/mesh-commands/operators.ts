@@ -9,6 +9,7 @@ import { failed, ok } from '../../../protocols/outcome.ts'
 import { basis, whyOutdated } from '../basis.ts'
 import { meshRow } from '../commands.ts'
 import { endsMs, secretHash, wallMs } from '../mesh.ts'
+import { confineTokens, exceedsSponsor } from '../operator-tokens.ts'
 import { ISSUER, OPERATOR } from '../proposers.ts'
 import { rights, withRights } from '../rights.ts'
 import { noteDeparture } from '../sponsors.ts'
@@ -27,6 +28,7 @@ export const OPERATOR_KEYS = {
       // The operator may repeat the request after losing the answer.
       if (token.state === 'used' && token.usedBy === id && known !== undefined) return ok(undefined)
       if (token.state !== 'open') return failed({ code: 'TOKEN_REFUSED', why: token.state })
+      if (exceedsSponsor(state, token, level)) return failed({ code: 'TOKEN_REFUSED', why: 'revoked' })
       if (nowMs > token.expiresMs) return failed({ code: 'TOKEN_REFUSED', why: 'expired' })
       if (all.some((each) => each.name === called && each.id !== id))
         return failed({ code: 'NAME_TAKEN', what: 'operator', name: called })
@@ -45,6 +47,7 @@ export const OPERATOR_KEYS = {
         ...(token.sponsor !== undefined && { sponsor: token.sponsor }),
         ...(token.endsMs !== undefined && { endsMs: token.endsMs }),
       }
+      confineTokens(state, id, level)
       return ok(undefined)
     },
   }),
@@ -57,13 +60,16 @@ export const OPERATOR_KEYS = {
     level: FLEETS,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply({ operators = {} }, { operator: id, basis: read, ...given }) {
+    apply(state, { operator: id, basis: read, ...given }, { level }) {
+      const { operators = {} } = state
       const known = Object.hasOwn(operators, id) ? operators[id] : undefined
       if (known === undefined) return failed({ code: 'NOT_FOUND', what: 'operator', name: id })
       const outdated = whyOutdated(known.name, read, known.rights)
       if (outdated !== undefined) return failed(outdated)
       delete known.rights
-      return ok(void Object.assign(known, given))
+      Object.assign(known, given)
+      confineTokens(state, id, level)
+      return ok(undefined)
     },
   }),
 
@@ -73,7 +79,9 @@ export const OPERATOR_KEYS = {
     uncommitted: 'applied',
     apply(state, { operator }, { level }) {
       noteDeparture(state, operator, level)
-      return ok(void delete state.operators?.[operator])
+      delete state.operators?.[operator]
+      confineTokens(state, operator, level)
+      return ok(undefined)
     },
   }),
 }

@@ -7,6 +7,7 @@ import { boolean, type Of, oneOf, optional, record, tagged } from '../../../prot
 import { meshRow } from '../commands.ts'
 import { including, type MeshState } from '../mesh.ts'
 import { networksOf } from '../networks.ts'
+import { confineTokens } from '../operator-tokens.ts'
 import { OPERATOR } from '../proposers.ts'
 import { ALL_RIGHTS, ROLES } from '../rights.ts'
 import { isLimited, type Limits, limitsOfNewSite } from '../site-rights.ts'
@@ -79,8 +80,8 @@ export function setLimits(state: MeshState, id: string, limits: Limits | undefin
 }
 
 /**
- * Changes the grants of the sites that join later. While a plain token founds a trusted site, the grants wait for the
- * sites that limited tokens found.
+ * Changes the grants of the sites that join later. Unless the mesh limits all new sites, the grants wait for the
+ * new sites that their tokens limit.
  */
 function grantToNewSites(state: MeshState, given: Grant, level: number): Outcome<undefined> {
   const isForAll = state.newSites !== undefined
@@ -126,5 +127,6 @@ function narrowAdmitted(state: MeshState, site: string, siteName: string, level:
       noteDeparture(state, operator.id, level)
       delete state.operators?.[operator.id]
     }
+    confineTokens(state, operator.id, level)
   }
 }

@@ -1,14 +1,11 @@
-/**
- * Commands for viewer tokens, which give access to the status endpoints of all peers. Once a mesh has had such a token,
- * its endpoints answer no request without a token (node/features/mesh/viewer-tokens.ts). Revoking the last token does
- * not open them again, because `viewerTokens` stays in the state even if it is empty.
- */
+/** Commands for viewer tokens, which give access to the status endpoints of all peers (node/features/mesh/viewer-tokens.ts). */
 import { VIEWER_TOKENS } from '../../../protocols/features.ts'
 import { ulid } from '../../../protocols/ids.ts'
 import { VIEWER_TOKENS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { meshRow } from '../commands.ts'
 import { hasEnded, viewerTokenFields, wallMs } from '../mesh.ts'
+import { exceedsSponsor } from '../operator-tokens.ts'
 import { itself, OPERATOR } from '../proposers.ts'
 
 export const VIEWERS = {
@@ -20,7 +17,8 @@ export const VIEWERS = {
     level: VIEWER_TOKENS,
     by: itself('issuer'),
     uncommitted: 'applied',
-    apply(state, { nowMs, ...token }) {
+    apply(state, { nowMs, ...token }, { level }) {
+      if (exceedsSponsor(state, token, level)) return failed({ code: 'OPERATOR_UNKNOWN' })
       const all = Object.values(state.viewerTokens ?? {})
       const ended = all.filter((each) => hasEnded(each, nowMs)).toSorted((a, b) => (a.id < b.id ? -1 : 1))
       const namesake = all.find((each) => each.name === token.name)

@@ -30,7 +30,7 @@ export async function formMesh(
   for (const { place } of others)
     await run(
       founder,
-      `godwit token create --site ${place.site} | ssh ${place.name} 'godwit join && systemctl start godwit'`,
+      `godwit token create --site ${place.site} --trusted | ssh ${place.name} 'godwit join && systemctl start godwit'`,
     )
   // A new peer gets its vote after some seconds, and only a mesh with three peers has more than one voter.
   const voters = members.length < 3 ? 1 : 3

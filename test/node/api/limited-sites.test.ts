@@ -303,9 +303,9 @@ test.serial('nobody gives more than they have, and operators expire', (t) => {
     t.is(codeOf(mesh.typed('bb-1', 'token.create', params)), 'SITE_LIMITED')
   t.is(codeOf(mesh.typed('bb-1', 'token.create', { site: 'bb' })), 'ok')
   t.is(codeOf(mesh.typed('aa-1', 'token.create', { site: 'aa', limited: true })), 'USAGE')
-  t.is(codeOf(mesh.login('bb-1', one, {})), 'SITE_LIMITED')
+  t.is(codeOf(mesh.login('bb-1', one, { rights: { role: 'admin' } })), 'SITE_LIMITED')
   t.is(codeOf(mesh.login('bb-1', one, { rights: { role: 'admin', site: 'bb' } })), 'ok')
-  t.is(codeOf(mesh.login('aa-1', other, { forMs: 60_000 })), 'ok')
+  t.is(codeOf(mesh.login('aa-1', other, { rights: { role: 'admin' }, forMs: 60_000 })), 'ok')
 
   const operators = operatorsOf(mesh.context('aa-1'))
   const longer = { name: other, forMs: 0, dryRun: false }

@@ -67,7 +67,7 @@ export const ACTIONS = {
   'site recover': { needs: 'site.recover', flags: 'to drill force early recover-mesh map-bridge' },
   'site evacuate': { needs: 'site.evacuate', flags: 'to map-bridge bwlimit' },
   'site return': { needs: 'site.return', flags: 'map-bridge bwlimit' },
-  'token create': { needs: 'token.create', flags: 'site expiry limited' },
+  'token create': { needs: 'token.create', flags: 'site expiry trusted limited' },
   'fleet pause': { needs: 'fleet.steer' },
   'fleet resume': { needs: 'fleet.steer', flags: 'site' },
   'fleet promote': { needs: 'fleet.steer' },

@@ -83,7 +83,7 @@ export function factsOf(mesh: MeshState): string[] {
       ({ id, limits, name }) =>
         `site ${name} is ${rightsText(mesh, limits)}; hosts: ${hostsAt(id).toSorted().join(', ') || 'none'}`,
     ),
-    `sites that join later are ${rightsText(mesh, mesh.newSites)}`,
+    `sites that join later are ${mesh.newSites ? rightsText(mesh, mesh.newSites) : 'limited, unless their token says --trusted'}`,
     ...(mesh.newLimitedSites
       ? [`sites that join with a limited token are ${rightsText(mesh, mesh.newLimitedSites)}`]
       : []),

@@ -94,7 +94,10 @@ test('an operator who was admitted at one peer is known at all, votes nowhere an
   const mesh = new Mesh()
   const at = (host: string): Operators => operatorsOf(mesh.context(host))
   t.false(at('bb-2').isWanted())
-  const made = mesh.value<{ token: string }>('aa-1', 'token.create-operator', { expiryMs: 60_000 })
+  const made = mesh.value<{ token: string }>('aa-1', 'token.create-operator', {
+    expiryMs: 60_000,
+    rights: { role: 'admin' },
+  })
   const { id, secret } = (
     decodeToken(made.token.replace('gwop1.', 'gw1.')) as { value: { id: string; secret: Uint8Array } }
   ).value

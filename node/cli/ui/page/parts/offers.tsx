@@ -103,12 +103,13 @@ export const addHostOffer = (site: string): Offer => ({
   label: 'Add a host',
   command: 'token create',
   values: { site },
-  fields: 'site expiry',
+  fields: 'site trusted limited expiry',
   keepsOutput: true,
   about: (
     <>
-      This creates a token that admits one host. A new site name founds that site. Install Godwit on the host,
-      type these commands there, and paste the token when you are asked for it.
+      This creates a token that admits one host. A new site name founds that site, which must be either
+      trusted or limited. Install Godwit on the host, type these commands there, and paste the token when you
+      are asked for it.
       <ShellLines
         lines={[
           ['godwit', 'join'],
