@@ -31,9 +31,11 @@ import type { Report } from './fetch-torrent.ts'
 import { RateLimiter } from '../../storage/files/import/outside-rate.ts'
 import { type FetchedFile, Intake, type IntakeTerms } from './intake.ts'
 import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
+import type { FetchTerms } from '../torrent/gateway.ts'
 import { type Answer, requestUrl } from './web-request.ts'
 
-export type UrlRequest = IntakeTerms & { readonly source: string; readonly folder: string }
+export type UrlRequest = IntakeTerms &
+  Pick<FetchTerms, 'isRemoteOnly' | 'source'> & { readonly folder: string }
 
 /** The timeout for the next byte from the server. */
 const READ_MS = 30_000
@@ -98,7 +100,7 @@ class UrlFetch {
    * the download must start again.
    */
   async connect(): Promise<FetchedFile | { readonly torrent: Uint8Array } | undefined> {
-    const { checksum, source } = this.#request
+    const { checksum, isRemoteOnly, source } = this.#request
     await this.#resume()
     if (this.#intake?.isWhole === true) return this.#finish(this.#intake)
     const from = this.#nextOffset()
@@ -109,6 +111,7 @@ class UrlFetch {
         signal: abort.signal,
         refused: (why) => refused(source, why),
         isVerified: checksum !== '',
+        isRemoteOnly,
         headers: {
           'user-agent': 'godwit',
           'accept-encoding': 'identity',

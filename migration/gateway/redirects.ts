@@ -55,6 +55,9 @@ export function refusalOf(from: Hop | undefined, to: Hop, isVerified = false): s
   return undefined
 }
 
+/** Returns whether a request would go to this host's loopback or to a link-local address, which other machines cannot reach. */
+export const isLocal = (hop: Hop): boolean => Math.max(...networksOf(hop)) > 1
+
 const LISTS = NETWORKS.map(([, ranges]) => {
   const list = new BlockList()
   for (const range of ranges) {

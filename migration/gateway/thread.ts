@@ -17,14 +17,14 @@ import { parseMagnet } from '../torrent/magnet.ts'
 import { SHA1_BYTES } from '../torrent/metainfo.ts'
 import { sourceKind } from '../torrent/source.ts'
 import { fetchTorrent, type TorrentRequest } from './fetch-torrent.ts'
-import { fetchUrl } from './fetch-url.ts'
+import { fetchUrl, type UrlRequest } from './fetch-url.ts'
 import type { FetchedFile } from './intake.ts'
 import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
 import { serve } from '../../storage/files/workers/thread.ts'
 import { TorrentSeeder, type SeedTerms } from './seed.ts'
 
 /** Request to import an image. */
-export type Fetch = Omit<TorrentRequest, 'from'>
+export type Fetch = Omit<TorrentRequest, 'from'> & UrlRequest
 /** Request to hash the pieces of an image. */
 export type Hash = {
   readonly image: string

@@ -9,7 +9,7 @@ import { isIP, type LookupFunction } from 'node:net'
 import { webSettings } from '../../protocols/web/host-settings.ts'
 import { bareHost, proxyFor } from '../../protocols/web/proxies.ts'
 import { request } from '../../protocols/web/request.ts'
-import { type Hop, refusalOf } from './redirects.ts'
+import { type Hop, isLocal, refusalOf } from './redirects.ts'
 
 const REDIRECTS_MAX = 10
 const REDIRECTS = new Set([301, 302, 303, 307, 308])
@@ -32,6 +32,8 @@ type RequestTerms = {
   readonly refused: (why: string) => Error
   /** Whether the caller verifies the answer against a checksum. A redirect may then lead to a server without TLS. */
   readonly isVerified?: boolean
+  /** Whether to refuse this host's loopback and link-local addresses. */
+  readonly isRemoteOnly?: boolean | undefined
 }
 
 /**
@@ -40,7 +42,7 @@ type RequestTerms = {
  */
 export async function requestUrl(
   source: string,
-  { headers, isVerified, signal, refused }: RequestTerms,
+  { headers, isRemoteOnly, isVerified, signal, refused }: RequestTerms,
 ): Promise<Answer> {
   const settings = webSettings()
   let from: Hop | undefined
@@ -52,6 +54,8 @@ export async function requestUrl(
     const hop: Hop = { url, addresses: resolved.map(({ address }) => address) }
     const why = refusalOf(from, hop, isVerified)
     if (why !== undefined) throw refused(why)
+    if (isRemoteOnly === true && isLocal(hop))
+      throw refused('an address that only this host can reach needs a role in the whole mesh')
     const checkedLookup: LookupFunction = (_, { all }, done) => {
       const [first] = resolved
       if (all === true) done(null, resolved)

@@ -23,6 +23,8 @@ export type FetchTerms = {
   readonly dht: boolean
   /** The expected checksum of the file, as `sha256:HEX` or `sha512:HEX`. It is empty if unknown. */
   readonly checksum: string
+  /** Whether to refuse a URL that leads to this host's loopback, or to a link-local address. */
+  readonly isRemoteOnly?: boolean | undefined
   readonly container?: ContainerTerms | undefined
   /** The rate limit for the import's download. */
   readonly bytesPerSecond?: number | undefined

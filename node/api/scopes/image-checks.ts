@@ -50,6 +50,8 @@ const known = ({ context, params }: Request<Named>) =>
  * project.
  */
 export const imported: Check<Params<'image.import'>> = (request) => {
+  // An image can be read from inside a guest, so an import would leak what the host's loopback serves.
+  request.params.isRemoteOnly = true
   const { project, replace } = request.params
   const earlier = known(request)
   if (project !== undefined) demandProject(request, { project })

@@ -129,14 +129,14 @@ function fromHostOrRegistry({ ports }: Context, job: Job, order: Order, onSize: 
 }
 
 function fromTorrentOrWeb({ ports }: Context, job: Job, order: Order, onSize: OnSize): Start {
-  const { path, format, file, peers, dht, checksum, container, bwlimit } = order
+  const { path, format, file, peers, dht, checksum, container, bwlimit, isRemoteOnly } = order
   const invalid = peers.find((peer) => !isPeerAddress(peer))
   if (invalid !== undefined)
     refuse({ code: 'USAGE', why: `${invalid} is not the ADDRESS:PORT of a BitTorrent client` })
   return (count, done) => {
     let countedBytes = 0
     return ports.gateway.fetch(
-      { source: path, format, file, peers, dht, checksum, container, bytesPerSecond: bwlimit },
+      { source: path, format, file, peers, dht, checksum, container, isRemoteOnly, bytesPerSecond: bwlimit },
       (figures) => {
         if (figures.totalBytes > 0) onSize(figures.totalBytes)
         count(Math.max(0, figures.wireBytes - countedBytes))

@@ -77,6 +77,7 @@ export const IMAGES = {
         .describe('it is a disk of a VM of this project, and for no other'),
       peers: z.array(z.string().max(64)).max(TORRENT_PEERS_NAMED_MAX).default([]),
       dht: flag,
+      isRemoteOnly: z.boolean().optional().describe("refuse a URL that leads to the host's loopback or link"),
       checksum: z
         .string()
         .regex(/^(|sha256:[0-9a-fA-F]{64}|sha512:[0-9a-fA-F]{128})$/, 'must be sha256:HEX or sha512:HEX')

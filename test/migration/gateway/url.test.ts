@@ -193,6 +193,20 @@ test('follows redirects, and continues at the last server', async (t) => {
   t.true(raw.equals(await readFile(await bytes(manifest))))
 })
 
+test("an import that must stay off the host sends no request to the host's loopback, under any name", async (t) => {
+  let requests = 0
+  const source = await server(t, (request, response) => {
+    requests++
+    send(request, response, raw)
+  })
+  const { fetch } = await open(t)
+  for (const host of ['127.0.0.1', 'localhost', '0x7f.1'])
+    await t.throwsAsync(fetch({ source: source.replace('127.0.0.1', host), isRemoteOnly: true }), {
+      message: /needs a role in the whole mesh/,
+    })
+  t.is(requests, 0)
+})
+
 const refusals: [what: string, serve: Serve, why: RegExp][] = [
   ['nothing is there', (_, response) => response.writeHead(404).end(), /404/],
   [

@@ -62,6 +62,20 @@ must(ask(RETAIL, 'vm.create', { spec: spec('stock') }))
 must(ask(SHOP, 'vm.create', { spec: spec('till'), site: 'bb' }))
 mesh.until('aa knows it', () => names(ask(SHOP, 'vm.list')).length > 0)
 
+test("only a role in the whole mesh may import an image from the host's loopback", (t) => {
+  const params = { name: 'new', path: 'http://localhost/disk', isRemoteOnly: false }
+  const passed: unknown[] = []
+  for (const rights of [ADMIN, SITE, RETAIL])
+    askWith(mesh.context('bb-1'), rights, {
+      method: 'image.import',
+      params: OPERATIONS['image.import'].params.parse(params),
+      send: (each) => void passed.push((each as typeof params).isRemoteOnly),
+      done: () => {},
+    })
+  mesh.until('all are passed on', () => passed.length === 3)
+  t.deepEqual(passed, [false, true, true])
+})
+
 test('each operation, and each question of other sites, is in exactly one rule of node/api/scopes/table.ts', (t) => {
   t.deepEqual(
     RULES.flatMap(({ methods }): readonly string[] => methods).sort(),
