@@ -45,6 +45,21 @@ export type OptionRow = {
   readonly isFirst?: true
 }
 
+/**
+ * Says that a command can destroy data, recovery points or protection. Such a command has --yes. Before it destroys
+ * anything, it asks at a terminal, and it refuses in a script without --yes. test/node/cli/destroying.test.ts has a case
+ * for each such row.
+ */
+type Destruction = {
+  /** What is lost, and with which flags if not always. The help shows it. */
+  readonly what: string
+  /**
+   * Returns the question that is asked before the command runs, or undefined if the typed flags destroy nothing. It is
+   * absent if only the command's plan shows what is lost. The command then passes its question to `confirmed`.
+   */
+  readonly question?: (session: Session) => string | undefined | Promise<string | undefined>
+}
+
 export type Command = {
   readonly name: string
   readonly aliases?: readonly string[]
@@ -54,6 +69,8 @@ export type Command = {
   readonly about?: string
   readonly arguments?: readonly ArgumentRow[]
   readonly options?: readonly OptionRow[]
+  /** Set if the command can destroy something. A command without it never needs --yes. */
+  readonly destroys?: Destruction
   /** Command lines without `godwit`, each with its purpose. */
   readonly examples: readonly (readonly [line: string, does: string])[]
   /** Whether the command prints a list, and so also has LIST_OPTIONS. */
@@ -158,11 +175,17 @@ export const LIST_OPTIONS: readonly OptionRow[] = [
 /** Returns the long flag of an option, such as `--lines`. */
 export const longOf = ({ flags }: OptionRow): string => /--\S+/.exec(flags)?.[0] ?? flags
 
+export const YES = { flags: '-y, --yes', summary: 'assume yes; required in scripts' } as const
+
 export const optionsOf = ({
   lists,
   options = [],
 }: Pick<Command, 'lists' | 'options'>): readonly OptionRow[] =>
   lists === true ? [...options, ...LIST_OPTIONS] : options
+
+/** Returns the text of a command's help below its summary, which may be empty. */
+export const aboutOf = ({ about, destroys }: Command): string =>
+  [about, destroys && `Destroys, after a question or --yes: ${destroys.what}.`].filter(Boolean).join(' ')
 
 export const EXIT_CODES: readonly (readonly [code: number, meaning: string])[] = [
   [0, 'done'],

@@ -1,5 +1,5 @@
 /** Every command of the CLI, in the order of the manual, with aliases from incus, docker, kubectl and nomad. */
-import type { Command } from './command.ts'
+import { type Command, YES } from './command.ts'
 import { SIGNER_COMMANDS } from './commands/signer.ts'
 import { ALERT_TEST } from './commands/alert.ts'
 import { CAPACITY } from './commands/capacity.ts'
@@ -115,7 +115,14 @@ const ROWS: readonly Command[] = [
 /** The aliases of every `show` command, except `config show`, which does not describe an object. */
 const SHOW = ['info', 'describe', 'inspect']
 
-export const COMMANDS: readonly Command[] = ROWS.map((row) =>
+/** Gives --yes to a command that can destroy something, unless its row describes that flag in its own words. */
+function withYes(row: Command): Command {
+  const { destroys, options = [] } = row
+  if (destroys === undefined || options.some(({ flags }) => flags === YES.flags)) return row
+  return { ...row, options: [...options, YES] }
+}
+
+export const COMMANDS: readonly Command[] = ROWS.map(withYes).map((row) =>
   row.name.endsWith(' show') && row.name !== 'config show'
     ? { ...row, aliases: [...(row.aliases ?? []), ...SHOW] }
     : row,

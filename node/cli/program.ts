@@ -4,7 +4,7 @@ import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { CONFIG_KEYS, type Flags } from '../base/config/config-keys.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
-import { type Command, EXIT_CODES, GLOBAL_OPTIONS, type OptionRow, placeholder } from './command.ts'
+import { aboutOf, type Command, EXIT_CODES, GLOBAL_OPTIONS, type OptionRow, placeholder } from './command.ts'
 import type { Io, Values } from './invocation.ts'
 import { COMMANDS, NOUN_ALIASES, NOUNS } from './commands.ts'
 import { envelopeOf, printError, usage } from './failures.ts'
@@ -120,6 +120,10 @@ async function perform(session: Session, command: Command, program: Parser): Pro
     if (!(await agreed(session, `${risk} ${question}`))) return 1
   }
   const ending = session.isForPerson ? (await import('./output/endings.ts')).ENDINGS[command.name] : undefined
+  if (command.destroys?.question !== undefined) {
+    const { confirmedByRow } = await import('./input/confirmation.ts')
+    if (!(await confirmedByRow(session, command))) return 1
+  }
   const run = (): Promise<number> => runForNames(session, command)
   return ending === undefined ? run() : session.endWith(ending, run)
 }
@@ -259,12 +263,13 @@ function parentOf(program: Parser, name: string): Parser {
 }
 
 function add(parent: Parser, command: Command, columns: number, dispatch: Dispatch): void {
-  const { about, aliases = [], arguments: words = [], examples, name, summary } = command
+  const { aliases = [], arguments: words = [], examples, name, summary } = command
+  const about = aboutOf(command)
   const parser = parent.command(name.split(' ').at(-1) ?? name)
   parser
     .aliases([...aliases])
     .summary(summary)
-    .description(about === undefined ? summary : `${summary}.\n\n${about}`)
+    .description(about === '' ? summary : `${summary}.\n\n${about}`)
   for (const row of words) parser.argument(placeholder(row), row.summary)
   for (const [title, rows] of optionGroups(command))
     for (const row of rows) parser.addOption(optionOf(row).helpGroup(`${title}:`))

@@ -231,7 +231,7 @@ async function plugSpare(chain: Chain, dead: SimHost): Promise<boolean> {
   const early = shops.world.seed % 3 === 0 ? '--early' : ''
   const { code, out } = await chain.type(
     office,
-    `token create --replaces ${dead.terms.name} --force ${early}`,
+    `token create --replaces ${dead.terms.name} --force ${early} --yes`,
   )
   if (code !== 0) return false
   const box = shops.unbox(dead)

@@ -51,7 +51,7 @@ export async function loseHomelab(chain: Chain): Promise<void> {
   const isCut = dice.chance(0.5)
   const end = chain.strike(hostAt(lost), isCut ? 'line-down' : 'blackout', OUTAGE_MS)
   const recover = (site: string, to: string): string =>
-    `site recover ${site} --to ${to} --force --recover-mesh`
+    `site recover ${site} --to ${to} --force --recover-mesh --yes`
   for (const shop of sites.filter((site) => site !== friend)) {
     const generationOf = (): number | undefined => hostAt(shop).node?.context.agreement.mesh.generation
     const generation = generationOf()

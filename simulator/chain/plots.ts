@@ -223,7 +223,7 @@ const UPSETS: Readonly<Record<string, Upset>> = {
       if (dice.chance(0.4)) await type(`vm failover ${name} --yes`)
       // An operator behind the cut believes that the office is lost.
       if (shops.up(site).includes(host))
-        await type(`site recover ${OFFICE} --to ${site} --force --recover-mesh`, host)
+        await type(`site recover ${OFFICE} --to ${site} --force --recover-mesh --yes`, host)
       await type(`site recover ${site} --to ${OFFICE} --force --yes`)
     },
   },

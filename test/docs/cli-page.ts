@@ -1,5 +1,6 @@
 /** docs/reference/cli.md from the tables of commands and options. */
 import {
+  aboutOf,
   type Command,
   EXIT_CODES,
   GLOBAL_OPTIONS,
@@ -44,7 +45,7 @@ function section(command: Command): string {
   const configured = CONFIG_OPTIONS.some((row) => command.options?.includes(row))
   const own = command.options?.filter((row) => !CONFIG_OPTIONS.includes(row)) ?? []
   const more = [
-    command.about,
+    aboutOf(command),
     command.lists ? 'It has the [options of every list](#options-of-every-list).' : '',
     configured ? 'Every [configuration key](config.md) is also an option.' : '',
     command.timeout === undefined ? '' : `Default timeout: ${command.timeout}.`,

@@ -95,7 +95,7 @@ test('a stopped VM goes to another mesh, and its source stays barred with its di
   const { id } = await createGuest(mesh, source, 'web', 'tiny')
   must(await at(source, 'vm set web --nic user --add-disk 8MiB'))
   await counted(source, id, 5)
-  const transfer = '--mesh shops vm transfer web --to lab'
+  const transfer = '--mesh shops vm transfer web --to lab --yes'
   t.regex((await laptop(transfer)).err, /only a stopped VM is transferred/)
   must(await at(source, 'vm stop web'))
   t.regex((await laptop('--mesh shops vm transfer web --to shops')).err, /shops is the mesh of harbour\/web/)
@@ -150,7 +150,7 @@ test('a transfer that ends midway says why, and in which mesh to look', async (t
   /** The laptop is stopped during `strike`, so that the disk cannot arrive first. */
   async function struck(strike: (job: Job, command: ChildProcess) => unknown): Promise<Ran> {
     const started = Promise.withResolvers<ChildProcess>()
-    const ended = laptop('--mesh shops vm transfer web --to lab', { onStart: started.resolve })
+    const ended = laptop('--mesh shops vm transfer web --to lab --yes', { onStart: started.resolve })
     const command = await started.promise
     const job = await running(attic, 'image-import')
     command.kill('SIGSTOP')
@@ -170,7 +170,7 @@ test('a transfer that ends midway says why, and in which mesh to look', async (t
 })
 
 test('a bar that is lifted midway ends the transfer, and two transfers at once make one VM', async (t) => {
-  const transfer = () => laptop('--mesh shops vm transfer web --to lab')
+  const transfer = () => laptop('--mesh shops vm transfer web --to lab --yes')
   const arrived = async () => must(await at(attic, 'vm list')).out.match(/^web /gm)?.length ?? 0
   must(await at(quay, 'vm stop web'))
   const lifted = transfer()

@@ -56,7 +56,7 @@ test('one command brings the VM back at the other homelab, and one takes it home
   await mesh.kill(quay)
   await killGuests(quay)
   t.regex(
-    await type('mast', fromGuide('site recover harbour --to hill --force')),
+    await type('mast', `${fromGuide('site recover harbour --to hill --force')} --yes`),
     /web comes back on mast[^]*web +ok/,
   )
   await counted(mast, id, 1)

@@ -36,16 +36,19 @@ test('the VM of a site that held the majority comes back, and that site keeps it
   const recover = 'site recover harbour --to hill'
   t.regex(await typed(crane, `${recover} --drill`), /TOOK[^]*web +ok +mast/)
   t.is(await guestsOn(mast), 0)
-  t.regex(await typed(mast, `${recover} --force`, 4), /crane answers/)
+  t.regex(await typed(mast, `${recover} --force --yes`, 4), /crane answers/)
 
   await mesh.kill(crane)
   await killGuests(crane)
-  t.regex(await typed(mast, `${recover} --force`, 4), /--force --recover-mesh/)
+  t.regex(await typed(mast, `${recover} --force --yes`, 4), /--force --recover-mesh/)
   await mesh.kill(mast)
   await typed(mast, 'raft recover --group mesh --yes')
   await mesh.up(mast)
   t.regex(await typed(mast, `${recover} --dry-run`), /web +ready/)
-  t.regex(await typed(mast, `${recover} --force --map-bridge br1=lan`), /web comes back on mast[^]*web +ok/)
+  t.regex(
+    await typed(mast, `${recover} --force --map-bridge br1=lan --yes`),
+    /web comes back on mast[^]*web +ok/,
+  )
   await counted(mast, id, 1)
   t.true((printed(mast, id).findLast(({ kind }) => kind === 'boot')?.count ?? -1) >= least)
   const status = await run(mast, 'status')

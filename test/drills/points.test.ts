@@ -31,10 +31,10 @@ test('a guest goes back to a snapshot and to a time, and a copy of it counts on'
   const most = newest(crane, id) + 1
   await counted(crane, id, most + 20)
   const late = newest(crane, id)
-  const restored = await bootAfter('vm snapshot restore web one')
+  const restored = await bootAfter('vm snapshot restore web one --yes')
   t.true(least <= restored && restored <= most, `${least} ${restored} ${most}`)
   const { items } = JSON.parse(await typed('vm snapshot list web --json')) as { items: PointView[] }
-  t.true((await bootAfter(`vm snapshot restore web ${items.at(-1)?.snapshot}`)) >= late)
+  t.true((await bootAfter(`vm snapshot restore web ${items.at(-1)?.snapshot} --yes`)) >= late)
   t.log(await typed('vm snapshot list web'))
 
   t.regex(await typed('vm protect web --every 5s'), /every: +5s\nkeep: +24h,7d,4w/)

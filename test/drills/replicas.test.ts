@@ -53,7 +53,7 @@ test('a VM is taken over in its site, and forked at another one', async (t) => {
   await typed(crane, 'status')
   t.regex(await typed(mast, 'vm failover web --dry-run'), /is lost: \d+s[^]*takeover/)
   t.is((await run(crane, 'vm failover web')).code, 4)
-  await typed(mast, 'vm failover web --force')
+  await typed(mast, 'vm failover web --force --yes')
   t.true((await firstCount(crane, id)) >= least)
   await mesh.up(heron)
   await until(

@@ -43,7 +43,7 @@ test.serial('a restore resumes the guest from its memory once', async (t) => {
   const most = newest(crane, web) + 1
   await counted(crane, web, most + 20)
   const lines = printed(crane, web).length
-  t.log(await typed('vm snapshot restore web live'))
+  t.log(await typed('vm snapshot restore web live --yes'))
   const back = (): number | undefined =>
     printed(crane, web)
       .slice(lines)
@@ -54,7 +54,7 @@ test.serial('a restore resumes the guest from its memory once', async (t) => {
   await typed('vm stop web --kill')
   await typed('vm start web')
   await until('the guest to boot', () => boots(crane, web) === 2)
-  await typed('vm snapshot restore web live --no-memory')
+  await typed('vm snapshot restore web live --no-memory --yes')
   await until('the guest to boot again', () => boots(crane, web) === 3)
   await typed('vm snapshot create web again --memory')
   t.log(await typed('vm snapshot list web'))

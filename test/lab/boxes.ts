@@ -50,7 +50,7 @@ export async function replaceOnlyBox(mesh: Mesh) {
   await shows(office, 'status', /token\s+create\s+--replaces/)
 
   const { box: spare, token } = await newBox(mesh, 'spare', { driver: 'tcg' })
-  const made = must(await mesh.godwit(office, 'token create --replaces shop/box --force'.split(' ')))
+  const made = must(await mesh.godwit(office, 'token create --replaces shop/box --force --yes'.split(' ')))
   writeFileSync(token, made.out)
   const startedMs = performance.now()
   mesh.launch(spare)

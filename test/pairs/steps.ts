@@ -215,7 +215,7 @@ const withNewGeneration: Change = ({ machine, ...before }, now) => {
 /** Follows `snapshot` and `setMemory`, which it undoes. */
 export const restore: Step = {
   name: 'vm snapshot restore',
-  run: ({ before, type }) => type('vm', 'snapshot', 'restore', before.vm.name, 'saved'),
+  run: ({ before, type }) => type('vm', 'snapshot', 'restore', before.vm.name, 'saved', '--yes'),
   after(before, now) {
     const earlier = { ...withSpec(before, { memoryMiB: before.spec.memoryMiB - 16 }), count: now.count }
     return isOff(before) ? earlier : booted(withNewGeneration(earlier, now), now)

@@ -118,7 +118,7 @@ export class Shops {
 
   async ordersSpare({ terms }: SimHost, flags = ''): Promise<{ token: Token; said: string }> {
     await this.terminals.sleep(60_000)
-    const said = await this.type(`token create --replaces shop/${terms.name} --force${flags}`)
+    const said = await this.type(`token create --replaces shop/${terms.name} --force${flags} --yes`)
     return { token: must(decodeToken(said.split('\n')[0] ?? '')), said }
   }
 }

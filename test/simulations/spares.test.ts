@@ -20,7 +20,7 @@ test.serial("a spare gets the name, the VM, the address and the secrets of a sho
     const old = await shops.opens(`${TILL}escrow: office\n`)
     const [{ vm } = { vm: '' }] = old.hypervisor.runningGuests()
     const [address] = /10\.77\.\d+\.\d+/.exec(await tillOf(shops)) ?? ['none']
-    t.regex(await shops.type('token create --replaces shop/shop-1 --force', 2), /is not lost/)
+    t.regex(await shops.type('token create --replaces shop/shop-1 --force --yes', 2), /is not lost/)
     const heal = shops.cluster.cutOff(old)
     const { said, token } = await shops.ordersSpare(old)
     t.regex(said, /till comes back as it was at .*\n[^]*only cut off, it runs its guests until it learns/)

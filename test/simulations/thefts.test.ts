@@ -34,7 +34,7 @@ for (const hosts of [1, 2, 3])
         if (hosts === 1) t.true((await shops.type('status')).replaceAll(/\s+/g, ' ').includes(advice))
         const { said, token } = await shops.ordersSpare(old)
         t.regex(said, /till comes back as it was at/)
-        const second = await shops.token(`--replaces ${place} --force`)
+        const second = await shops.token(`--replaces ${place} --force --yes`)
         // The thief switches the box on, which must not end the spare's token.
         heal()
         await shops.terminals.sleep(20_000)
@@ -45,7 +45,10 @@ for (const hosts of [1, 2, 3])
         t.is(box.identity?.peerName, old.terms.name)
         t.deepEqual(labelsOf(box), { floor: 'shop' })
         t.like((await shops.plugs('other', second)).joined, { failure: { why: 'revoked' } })
-        t.regex(await shops.type(`token create --replaces ${old.terms.id} --force`, 2), /has taken the place/)
+        t.regex(
+          await shops.type(`token create --replaces ${old.terms.id} --force --yes`, 2),
+          /has taken the place/,
+        )
 
         // The name may now mean either host, so repeating the command removes nothing.
         t.regex(await shops.type(`peer remove ${place} --stolen --yes`, 2), /2 hosts have had the name/)
@@ -183,7 +186,10 @@ test.serial(
       const away = shops.cluster.host('office-3')
       away.cutPower()
       await shops.terminals.sleep(20_000)
-      t.regex(await shops.type('token create --replaces kiosk/first --force', 2), /start or remove office-3/)
+      t.regex(
+        await shops.type('token create --replaces kiosk/first --force --yes', 2),
+        /start or remove office-3/,
+      )
       const { box } = await shops.plugs('box', await shops.token('--site kiosk'))
       await shops.terminals.sleep(60_000)
       t.is(box.node?.context.agreement.site.leader, '')
@@ -219,7 +225,7 @@ for (const isRemoved of [true, false])
         old.cutPower()
         await shops.terminals.sleep(60_000)
         if (isRemoved) await shops.type('peer remove kiosk/first --stolen --yes')
-        const flags = '--replaces kiosk/first --force'
+        const flags = '--replaces kiosk/first --force --yes'
         t.regex(await shops.type(`token create ${flags} --dry-run`), /db comes back[^]*as forks/)
         const { box } = await shops.plugs('spare', await shops.token(flags))
         box.abilities = ABILITIES

@@ -81,15 +81,15 @@ longSerial('two tills are changed, restored and moved during an upgrade, and aft
   }
 
   // Both versions read the backups of the other. Only this one tells namesakes apart, so an older peer needs the id.
-  await restores(olderAtCrane, `backup restore ${place} harbour/till`, 'harbour')
+  await restores(olderAtCrane, `backup restore ${place} harbour/till --yes`, 'harbour')
   await run(crane, `vm backup hill/till --to ${place}`)
-  await restores(crane, `backup restore ${place} hill/till`, 'hill')
-  await restores(mast, `backup restore ${place} ${(await show('hill/till')).vm.id}`, 'hill')
+  await restores(crane, `backup restore ${place} hill/till --yes`, 'hill')
+  await restores(mast, `backup restore ${place} ${(await show('hill/till')).vm.id} --yes`, 'hill')
   for (const line of [`restore ${place} harbour/till`, `prune ${place} harbour/till --keep 1d`]) {
     const { code, err } = await mesh.godwit(newerAtMast, `backup ${line}`.split(' '))
     t.true(code === 2 && err.includes(`${id} (harbour)`), err)
   }
-  await restores(newerAtMast, `backup restore ${place} ${id}`, 'harbour')
+  await restores(newerAtMast, `backup restore ${place} ${id} --yes`, 'harbour')
 
   // Each version is once the standby of the other, and once the source of a move.
   await run({ ...quay, launcher: LAUNCHER }, 'vm protect till --rpo 0 --failover automatic')
@@ -120,7 +120,7 @@ longSerial('two tills are changed, restored and moved during an upgrade, and aft
   const boots = () => printed(quay, id).filter(({ kind }) => kind === 'boot')
   await counted(quay, id, most + 2)
   const earlier = boots().length
-  await restores(mast, `backup restore ${place} harbour/till`, 'harbour')
+  await restores(mast, `backup restore ${place} harbour/till --yes`, 'harbour')
   await until('the till to boot', () => boots().length > earlier)
   const count = boots().at(-1)?.count ?? -1
   t.true(

@@ -5,7 +5,6 @@ import { specChangesFor } from '../../vm/rule-changes.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { ArgumentRow, Command, OptionRow } from '../command.ts'
 import { keyFileOf } from '../credentials/key-file.ts'
-import { agreed, asksOperator, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
 import { follow } from '../waits/job.ts'
 import { restoreAll } from '../restore-all.ts'
@@ -112,8 +111,8 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       { flags: '--force', summary: 'create it although a silent site may still run it' },
       { flags: '--no-start', summary: 'leave a new VM off' },
       ...ACCESS,
-      YES_AT_TERMINAL,
     ],
+    destroys: { what: 'the present state of a VM that the mesh has, unless --as or --all is given' },
     examples: [
       ['backup restore /mnt/usb web --key-file backup.key', 'the newest, also in a new mesh'],
       ['backup restore /mnt/usb --all', 'all VMs that are gone, each at its site'],
@@ -146,9 +145,9 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       { flags: '--point <point>', summary: 'delete this one backup: its id, or the name of its snapshot' },
       { flags: '--dry-run', summary: 'only say what would be deleted' },
       ...ACCESS,
-      YES_AT_TERMINAL,
       DETACH,
     ],
+    destroys: { what: 'with --keep or --point, backups', question: pruneQuestion },
     examples: [['backup prune /mnt/usb --keep 7d,4w,6mo --dry-run', 'what this rule would delete']],
     timeout: '24h',
     async run(session) {
@@ -156,8 +155,6 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       const point = session.text('point')
       const dryRun = session.has('dryRun')
       checkKeep(session)
-      const question = `Delete ${point === undefined ? `the backups that ${keep} does not keep` : `backup ${point}`}?`
-      if ((keep ?? point) !== undefined && !dryRun && !(await agreed(session, question))) return 1
       return inRepository(session, 'backup.prune', { keep, point, dryRun })
     },
   },
@@ -336,9 +333,10 @@ async function restoreBackup(session: Session): Promise<number> {
   if (isAll) return restoreAll(session, path, terms)
   await checkSiteIsHeeded(session, path)
   const order = { path, name: session.word('vm'), ...terms }
-  // This command drives the restore itself if it may have to ask the operator or sign a request, because a job can do
+  // This command drives the restore itself if it may need a confirmation or have to sign a request, because a job can do
   // neither.
-  const needsCommand = asksOperator(session) || keyFileOf(session) !== undefined
+  const mayAsk = !session.has('yes') && terms.as === undefined
+  const needsCommand = mayAsk || keyFileOf(session) !== undefined
   const started = needsCommand ? undefined : await unlessOlder(session.get('backup.recover', order))
   if (started !== undefined) return finishRecovery(session, started.job)
   const { job } = await session.get('backup.restore', order)
@@ -380,4 +378,12 @@ async function checkSiteIsHeeded(session: Session, path: string): Promise<void> 
     `this peer runs an older godwit, which ignores the site in ${name}; name the VM by its id: ${choices.join(', ')}`,
     `godwit backup list ${path} ${name} -o wide`,
   )
+}
+
+/** Returns no question for a prune that only frees space. */
+function pruneQuestion(session: Session): string | undefined {
+  const keep = session.text('keep')
+  const point = session.text('point')
+  if (point !== undefined) return `Delete backup ${point}?`
+  return keep === undefined ? undefined : `Delete the backups that ${keep} does not keep?`
 }

@@ -19,6 +19,7 @@ export const DRIVER_CHECK: Command = {
     SETTING_FLAG,
     { ...YES, summary: 'if the settings name a stopped workload that exists, start and kill that' },
   ],
+  destroys: { what: 'what a workload that the settings name has not saved' },
   examples: [
     ['driver check /usr/share/godwit/runtimes/podman --setting image=localhost/web', 'a line for each case'],
     ['driver check ./my-runtime --json', 'as JSON'],

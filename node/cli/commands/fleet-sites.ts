@@ -1,7 +1,7 @@
 /** Commands for a fleet at one site. If they are run at that site, they work even while the site is cut off. */
 import type { Params } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { DRY_RUN, YES } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { FLEET, steer } from './rollouts.ts'
 
@@ -46,9 +46,13 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
     name: 'fleet reset',
     summary: 'Drop what was changed at a site, and create deleted VMs again',
     about: 'Disks and names stay. As after `vm set`, a guest gets other hardware at its next start.',
-    options: [SITE, YES, DRY_RUN],
+    options: [SITE, DRY_RUN],
+    destroys: {
+      what: 'the changes that were made at the site',
+      question: () => 'Drop what was changed at the site?',
+    },
     examples: [['fleet reset till --site shop-17 --yes', 'the files win; the journal keeps both values']],
-    run: (session) => order(session, 'reset', 'Drop what was changed at the site?'),
+    run: (session) => order(session, 'reset'),
   },
   {
     ...ORDER,
@@ -56,9 +60,13 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
     summary: "Make a site's own VM of that name part of the fleet",
     about:
       'Its next update replaces its system disks, after a snapshot. What else differs from the files counts as changed at the site.',
-    options: [SITE, YES, DRY_RUN],
+    options: [SITE, DRY_RUN],
+    destroys: {
+      what: 'the system disks of the VM, at its next update',
+      question: () => 'Let the fleet replace the system disks of the VM?',
+    },
     examples: [['fleet adopt till --site shop-17 --yes', 'its data disks stay']],
-    run: (session) => order(session, 'adopt', 'Let the fleet replace the system disks of the VM?'),
+    run: (session) => order(session, 'adopt'),
   },
   {
     ...ORDER,
@@ -72,11 +80,9 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
   },
 ]
 
-async function order(session: Session, verb: Order, question?: string): Promise<number> {
+async function order(session: Session, verb: Order): Promise<number> {
   const params = { name: session.word('fleet'), site: session.text('site') }
   const dryRun = session.has('dryRun')
-  if (question !== undefined && !(await confirmed(session, `fleet ${verb} ${params.name}`, question)))
-    return 1
   const before = verb === 'reset' ? (await session.get('fleet.site', params)).changes : []
   const { changes, site } = await session.print('fleet-site', 'fleet.order', {
     ...params,

@@ -1,6 +1,6 @@
 /** `image rename` and `image rm`. */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { IMAGE } from './arguments.ts'
 
@@ -24,7 +24,8 @@ export const IMAGE_NAMES: readonly Command[] = [
     arguments: [
       { ...IMAGE, summary: 'name of the image, or NAME~1 for the version before', several: 'at once' },
     ],
-    options: [YES, DRY_RUN],
+    options: [DRY_RUN],
+    destroys: { what: 'the images, with their older versions', question: questionOf },
     examples: [
       ['image rm debian-11', 'with all of its versions, after a question'],
       ['image rm debian-13~1 --yes', 'only the version before the newest'],
@@ -37,13 +38,13 @@ export const IMAGE_NAMES: readonly Command[] = [
 async function remove(session: Session): Promise<number> {
   const name = session.word('image')
   const dryRun = session.has('dryRun')
-  const names = session.names.join(' ')
-  const question =
-    session.names.length === 1
-      ? `Remove image ${name}${name.includes('~') ? '' : ', with its older versions'}?`
-      : `Remove images ${names}?`
-  if (!(await confirmed(session, `image rm ${names}`, question))) return 1
   await session.print('image-removed', 'image.remove', { name, dryRun })
   if (dryRun) session.note('these would be removed')
   return 0
+}
+
+function questionOf(session: Session): string {
+  const name = session.word('image')
+  if (session.names.length > 1) return `Remove images ${session.names.join(' ')}?`
+  return `Remove image ${name}${name.includes('~') ? '' : ', with its older versions'}?`
 }

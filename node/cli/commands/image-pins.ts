@@ -1,7 +1,7 @@
 /** Commands that keep images on a peer, delete unused ones, or show what uses its disk space. */
 import type { PruneItem } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
 import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
@@ -75,9 +75,9 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
         flags: '--force',
         summary: 'delete a copy even if no other peer is known to have its data, which may be lost then',
       },
-      YES,
       DRY_RUN,
     ],
+    destroys: { what: 'with --delete, the kept copies' },
     examples: [
       ['image kept', 'with their age and size, and the peer that has the same data'],
       ['image kept --delete web', 'the disks that VM web has left here, after a question'],
@@ -94,7 +94,8 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
       'Images in use by a VM, a move, a job or a kept copy stay, and so do pinned ones. An image of this site is deleted only if ' +
       'another peer of the site has all of it. Interrupted imports are deleted, too, and so are the recovery points that exports, backups, ' +
       'clones, standbys, restores and moves have left. Snapshots, the points of a rule and replicas stay.',
-    options: [{ flags: '--force', summary: "delete the site's last copy of an image as well" }, YES, DRY_RUN],
+    options: [{ flags: '--force', summary: "delete the site's last copy of an image as well" }, DRY_RUN],
+    destroys: { what: 'the images and leftover recovery points that nothing uses' },
     examples: [
       ['image prune --dry-run', 'show what would be deleted, and what stays and why'],
       ['image prune --yes', 'without a question, for scripts'],

@@ -5,7 +5,7 @@ import { EXPORT_FORMATS, IMAGE_FORMATS } from '../../../storage/images/image-rea
 import { bwlimitFlag, bwlimitOf } from '../input/bwlimit.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
-import { agreed, YES } from '../input/confirmation.ts'
+import { confirmed } from '../input/confirmation.ts'
 import { readByPeer, writtenByPeer } from '../named-files.ts'
 import { EXIT_PARTIAL, SKIP_DAMAGED, skipParams } from '../output/skipped-text.ts'
 import type { Session } from '../session.ts'
@@ -134,10 +134,10 @@ export const IMAGE_COMMANDS: readonly Command[] = [
         choices: EXPORT_FORMATS,
         otherwise: 'raw',
       },
-      { ...YES, summary: 'replace an existing file without a question' },
       SKIP_DAMAGED,
       DETACH,
     ],
+    destroys: { what: 'a file that exists at the path' },
     examples: [
       ['image export debian-13 ./debian-13.raw', 'as a sparse file'],
       ['image export debian-13 ./debian-13.qcow2 --format qcow2', 'for other programs'],
@@ -231,7 +231,8 @@ async function exportImage(session: Session): Promise<number> {
   const withSkipped = (exit: number): number => (isPartial ? EXIT_PARTIAL : exit)
   if (typed === '-') return withSkipped(await withOutput(session, (path) => write(path, 'standard output')))
   const path = resolve(session.io.cwd, typed)
-  if (existsSync(path) && !(await agreed(session, `Replace ${typed}?`))) return 1
+  if (existsSync(path) && !(await confirmed(session, `an export over ${typed}`, `Replace ${typed}?`)))
+    return 1
   return withSkipped(await writtenByPeer(session, path, write))
 }
 

@@ -3,7 +3,6 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { confirmed, YES } from '../input/confirmation.ts'
 import { unlessOlder, usage } from '../failures.ts'
 import { follow, type FollowTerms, type JobEnd } from '../waits/job.ts'
 import { durationOf, type Session } from '../session.ts'
@@ -68,7 +67,14 @@ export const JOB_COMMANDS: readonly Command[] = [
     name: 'job cancel',
     summary: 'Cancel a job and undo what it did',
     arguments: [JOB],
-    options: [FORCE, YES],
+    options: [FORCE],
+    destroys: {
+      what: 'with --force, the copy of the VM at the destination of a move',
+      question: (session) =>
+        session.has('force')
+          ? `Is the destination of job ${session.word('job')} lost for good? If it ever starts again, the VM may run twice.`
+          : undefined,
+    },
     examples: [
       ['job cancel 01JD000000000000000000JOB1', 'after a cancelled move the VM stays where it was'],
       [
@@ -109,8 +115,6 @@ async function idOf(session: Session, typed: string): Promise<string> {
 
 async function cancel(session: Session, job: string): Promise<number> {
   const force = session.has('force')
-  const question = `Is the destination of job ${job} lost for good? If it ever starts again, the VM may run twice.`
-  if (force && !(await confirmed(session, `job cancel ${job} --force`, question))) return 1
   const asked = await session.get('job.cancel', { name: job, ...(force && { force }) })
   const end =
     asked.state === 'running'

@@ -2,7 +2,7 @@
 import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
 import type { Drop } from '../../rpc/operations/network-access.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { changeAtHosts, changeNetwork, portOf, splitProtocol, targetOf } from '../network-changes.ts'
 import type { Session } from '../session.ts'
@@ -146,15 +146,15 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
     name: 'network leave',
     summary: 'Remove a laptop from a network',
     arguments: [NETWORK, { name: 'laptop', summary: 'its name' }],
-    options: [YES, DRY_RUN],
+    options: [DRY_RUN],
+    destroys: {
+      what: "the laptop's access to the network",
+      question: ({ words }) => `Remove ${words['laptop']} from ${words['network']}?`,
+    },
     examples: [['network leave shop anna --yes', 'its file stops working']],
     timeout: '2m',
     async run(session) {
-      const network = session.word('network')
-      const laptop = session.word('laptop')
-      const question = `Remove ${laptop} from ${network}?`
-      if (!(await confirmed(session, `network leave ${network} ${laptop}`, question))) return 1
-      return changeNetwork(session, 'network.leave', { laptop })
+      return changeNetwork(session, 'network.leave', { laptop: session.word('laptop') })
     },
   },
   {

@@ -1,6 +1,6 @@
 /** Commands for networks that span sites: create, list, delete. */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 
 export const NETWORK = { name: 'network', summary: 'name or id', complete: 'network' } as const
@@ -79,15 +79,17 @@ export const NETWORK_COMMANDS: readonly Command[] = [
     arguments: [NETWORK],
     options: [
       { flags: '--force', summary: 'although some sites do not answer; their VMs lose the network' },
-      YES,
       DRY_RUN,
     ],
+    destroys: {
+      what: 'the network, its rules and its ways in',
+      question: ({ words }) => `Delete network ${words['network']}?`,
+    },
     examples: [['network delete shop --yes', 'hosts remove what they have set up for it']],
     timeout: '2m',
     async run(session) {
       const name = session.word('network')
       const dryRun = session.has('dryRun')
-      if (!(await confirmed(session, `network delete ${name}`, `Delete network ${name}?`))) return 1
       const network = await session.print('network', 'network.delete', {
         name,
         force: session.has('force'),

@@ -1,7 +1,7 @@
 /** Commands of operators at machines that run no peer. */
 import { hostname } from 'node:os'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { envelopeOf, Refused, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
@@ -62,7 +62,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
     summary: 'Delete the key that this machine has for a mesh',
     about: 'The mesh lists the operator until `godwit operator remove`.',
     arguments: [{ ...LOGIN, optional: true }],
-    options: [YES],
+    destroys: { what: "this machine's key for the mesh" },
     examples: [['logout lab', 'after a question']],
     isLocal: true,
     async run(session) {

@@ -1,7 +1,7 @@
 /** `peer replace`, on the data folder of a stopped peer. */
 import type { Replacement } from '../../cluster/data-folder/replace.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { startCommand } from '../start-command.ts'
 import { must } from '../../../protocols/outcome.ts'
@@ -14,7 +14,8 @@ export const REPLACE: Command = {
     'Stop the peer first, and make sure that no other copy of the folder runs, on any machine. The peer joins its Raft groups ' +
     'again as a new member, and gets their logs from the other peers. Running guests keep running; other VMs start once their ' +
     'group confirms that they belong to this host. Their disks are as old as the folder.',
-  options: [YES, DRY_RUN],
+  options: [DRY_RUN],
+  destroys: { what: 'the votes and logs in this data folder' },
   examples: [
     ['peer replace --dry-run', 'show why the folder is refused, and what would change'],
     ['peer replace --yes', 'without a question, for scripts'],

@@ -4,7 +4,7 @@ import { listed, shownWithSites } from '../../base/text.ts'
 import type { PeerView, VmView } from '../../rpc/views.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { followMoves } from '../move-batch.ts'
 import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
 import { parseDuration } from '../../base/duration.ts'
@@ -118,9 +118,9 @@ export const PEER_COMMANDS: readonly Command[] = [
         flags: '--since <duration>',
         summary: 'with --stolen: only those that it has admitted in this time, such as 3d',
       },
-      YES,
       DRY_RUN,
     ],
+    destroys: { what: "the peer's votes, and with --force the copies that only it has" },
     examples: [
       ['peer remove heron --yes', 'a peer that is reachable and has no VMs'],
       ['peer remove heron --force --yes', 'a peer that is lost for good'],
@@ -139,7 +139,8 @@ export const LEAVE: Command = {
     'Type this before you uninstall Godwit with `apt purge godwit`, and after you have deleted the VMs of this host or moved them ' +
     'with `godwit peer drain NAME --move-vms`. Other peers take over its votes, and the last peer ends its mesh. The data folder ' +
     'stays, and `godwit up` refuses it until the peer has joined again.',
-  options: [FORCE, YES, DRY_RUN],
+  options: [FORCE, DRY_RUN],
+  destroys: { what: "this peer's votes, and with --force the copies that only it has" },
   examples: [
     ['leave --yes', 'until godwit join'],
     ['leave --dry-run', 'show which VMs would stay on it'],

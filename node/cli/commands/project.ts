@@ -2,7 +2,7 @@
 import type { ProjectDetail } from '../../rpc/operations/projects.ts'
 import { isAbove } from '../columns/projects.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { momentOf } from '../input/times.ts'
@@ -70,15 +70,17 @@ export const PROJECT_COMMANDS: readonly Command[] = [
         flags: '--force',
         summary: 'although some sites do not answer; its VMs there run on, and cannot grow',
       },
-      YES,
       DRY_RUN,
     ],
+    destroys: {
+      what: 'the project and its quotas',
+      question: ({ words }) => `Delete project ${words['project']}?`,
+    },
     examples: [['project delete retail --yes', 'its usage stays in the history']],
     timeout: '2m',
     async run(session) {
       const name = session.word('project')
       const dryRun = session.has('dryRun')
-      if (!(await confirmed(session, `project delete ${name}`, `Delete project ${name}?`))) return 1
       await session.print('project-detail', 'project.delete', { name, force: session.has('force'), dryRun })
       session.note(`project ${name} ${dryRun ? 'would be' : 'was'} deleted`)
       return 0

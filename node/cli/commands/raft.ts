@@ -3,7 +3,7 @@ import { resolve } from 'node:path'
 import { describeFailure, GodwitError, nextStep } from '../../../protocols/errors.ts'
 import type { HealthView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { DRY_RUN, YES } from '../input/confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { recoverGroup, restoreGroup } from './raft-offline.ts'
@@ -126,7 +126,8 @@ export const RAFT_COMMANDS: readonly Command[] = [
       'Stop this peer first. The group gets a new generation, which the other members join with new logs. VMs and disks on the ' +
       'hosts stay, also if they are newer than the backup.',
     arguments: [{ name: 'file', summary: 'file from raft snapshot save', file: 'read' }],
-    options: [TAKE_OVER, YES, DRY_RUN],
+    options: [TAKE_OVER, DRY_RUN],
+    destroys: { what: 'what the group has recorded since the snapshot' },
     examples: [
       ['raft snapshot restore mesh.snap --dry-run', 'show what the backup contains, and what would be lost'],
       ['raft snapshot restore mesh.snap --yes', 'without a question, for scripts'],
@@ -143,7 +144,8 @@ export const RAFT_COMMANDS: readonly Command[] = [
       'knows to be committed. Later changes are lost. VMs keep running, and the other members join again with new logs. After ' +
       '`godwit peer replace`, the command asks which VMs run on no other host, and only these start. In scripts, name them with ' +
       '--here: without it, a folder that was moved starts all of them, and one from a backup none.',
-    options: [GROUP, HERE, TAKE_OVER, YES, DRY_RUN],
+    options: [GROUP, HERE, TAKE_OVER, DRY_RUN],
+    destroys: { what: 'what only the lost voters have recorded' },
     examples: [
       ['raft recover --group mesh --dry-run', 'show what would be kept, and what would be lost'],
       ['raft recover --group site/hill --yes', 'without a question, for scripts'],

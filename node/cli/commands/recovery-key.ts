@@ -7,7 +7,7 @@ import type { Succession } from '../../cluster/data-folder/successor/first-logs.
 import type { Command } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
 import { unless, usage } from '../failures.ts'
-import { confirmed, DRY_RUN, isAtTerminal, YES } from '../input/confirmation.ts'
+import { confirmed, DRY_RUN, isAtTerminal } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { checkName } from './credentials.ts'
 import { nameNextStep, NEW_FOLDER } from './join.ts'
@@ -22,7 +22,7 @@ export const RECOVERY_KEY_COMMANDS: readonly Command[] = [
     arguments: [
       { name: 'file', summary: 'a new file for the key; FILE.pub gets the public key', file: 'written' },
     ],
-    options: [YES],
+    destroys: { what: 'the recovery key that the mesh has, if any' },
     examples: [['recovery-key create recovery.key', 'after a fire: godwit recover --key recovery.key']],
     timeout: '30s',
     async run(session) {
@@ -49,7 +49,8 @@ export const RECOVERY_KEY_COMMANDS: readonly Command[] = [
     about:
       'Only the public key is needed, so the private key never has to be on a host. The key replaces an earlier one.',
     arguments: [{ name: 'file', summary: 'a key of OpenSSH or of godwit signer create', file: 'read' }],
-    options: [YES, DRY_RUN],
+    options: [DRY_RUN],
+    destroys: { what: 'the recovery key that the mesh has, if it is another' },
     examples: [['recovery-key set safe.pub', 'with a key from ssh-keygen -t ed25519']],
     timeout: '30s',
     async run(session) {
@@ -72,7 +73,8 @@ export const RECOVERY_KEY_COMMANDS: readonly Command[] = [
     name: 'recovery-key revoke',
     summary: 'End the recovery key, for example because it was stolen',
     about: 'A site that is cut off obeys the key until it has heard of this command.',
-    options: [YES, DRY_RUN],
+    options: [DRY_RUN],
+    destroys: { what: 'the recovery key' },
     examples: [['recovery-key revoke --yes', 'then make another: godwit recovery-key create FILE']],
     timeout: '30s',
     async run(session) {
@@ -108,10 +110,10 @@ export const RECOVER: Command = {
     { flags: '--from <peer>', summary: "take this caller's log; default: the log that most sites have" },
     { flags: '--limit <site>', summary: 'take all rights at other sites away from this site', repeat: true },
     { flags: '--without <name>', summary: 'remove this operator, or this peer, as SITE/NAME', repeat: true },
-    YES,
     DRY_RUN,
     ...CONFIG_OPTIONS,
   ],
+  destroys: { what: 'what only the lost office has recorded' },
   examples: [
     ['recover --site office --key recovery.key', 'wait for the shops, and show what they know'],
     ['recover --site office --key recovery.key --without market/stall', 'also remove a stolen host'],

@@ -1,6 +1,6 @@
 /** Commands that show and steer the rollouts of fleets. */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 
 export const FLEET = { name: 'fleet', summary: 'name of the fleet' } as const
@@ -111,14 +111,16 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
     about:
       'It deletes no VM. It is refused while a site has VMs of the fleet, or is cut off: delete or release them first.',
     arguments: [FLEET],
-    options: [YES, DRY_RUN],
+    options: [DRY_RUN],
+    destroys: {
+      what: 'the revisions of the fleet',
+      question: ({ words }) => `Delete fleet ${words['fleet']} and its revisions?`,
+    },
     examples: [['fleet delete till --yes', 'free its name']],
     timeout: '1m',
     async run(session) {
       const name = session.word('fleet')
       const dryRun = session.has('dryRun')
-      const question = `Delete fleet ${name} and its revisions?`
-      if (!(await confirmed(session, `fleet delete ${name}`, question))) return 1
       await session.print('fleet', 'fleet.delete', { name, dryRun })
       session.note(`fleet ${name} ${dryRun ? 'would be' : 'was'} deleted`)
       return 0

@@ -8,7 +8,7 @@ import type {
 } from '../../rpc/operations/lost-site.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { agreed, asksOperator, DRY_RUN, YES_AT_TERMINAL } from '../input/confirmation.ts'
+import { confirmed, asksOperator, DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { humanDuration } from '../output/human.ts'
 import { exitOf, follow } from '../waits/job.ts'
@@ -53,13 +53,16 @@ export const SITE_RECOVER_COMMAND: Command = {
     EARLY,
     MAP_BRIDGE,
     DRY_RUN,
-    YES_AT_TERMINAL,
     DETACH,
   ],
+  destroys: { what: 'with --force, what the VMs have written since their newest replicas' },
   examples: [
     ['site recover hill --to harbour --drill', 'whether it would work, and how long it takes'],
     ['site recover hill --to harbour --force', 'after a question'],
-    ['site recover hill --to harbour --force --recover-mesh', 'in a script, also if hill held the majority'],
+    [
+      'site recover hill --to harbour --force --recover-mesh --yes',
+      'in a script, also if hill held the majority',
+    ],
   ],
   timeout: '12h',
   run: recover,
@@ -105,7 +108,11 @@ async function recover(session: Session): Promise<number> {
   // Only a forced recovery that can start and has something to recover needs confirmation. In every other case the peer
   // refuses the command or recovers no VM.
   const isAsked = force && (mesh !== undefined || (plan.first === '' && count > 0))
-  if (isAsked && !(await agreed(session, questionOf(plan, count, mesh !== undefined)))) return 1
+  if (
+    isAsked &&
+    !(await confirmed(session, 'site recover --force', questionOf(plan, count, mesh !== undefined)))
+  )
+    return 1
   if (force && recoversMesh) {
     const { on } = await session.get('site.recover.mesh', { name, to })
     session.note(

@@ -4,7 +4,7 @@ import type { RightsChange } from '../../rpc/operations/site-rights.ts'
 import type { StatusView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 
 const SITE = { name: 'site', summary: 'name or id', optional: true, complete: 'site' } as const
@@ -27,9 +27,9 @@ export const SITE_RIGHTS_COMMANDS: readonly Command[] = [
         complete: 'site',
       },
       NEW,
-      YES,
       DRY_RUN,
     ],
+    destroys: { what: 'the rights of the sites, which their replicas and failovers may need' },
     examples: [
       ['site limit hill --dry-run', 'show what it would lose'],
       ['site limit --all --except quay --yes', 'only quay and the site of this peer stay trusted'],

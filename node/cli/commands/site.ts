@@ -1,7 +1,7 @@
 /** Commands for sites: list, witness, overdraw, remove. */
 import { parseDuration } from '../../base/duration.ts'
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { SITE_RIGHTS_COMMANDS } from './site-rights.ts'
@@ -76,9 +76,12 @@ export const SITE_COMMANDS: readonly Command[] = [
     arguments: [{ name: 'site', summary: 'name or id', complete: 'site' }],
     options: [
       { flags: '--force', summary: 'give up the VMs on hosts of the site that were removed' },
-      YES,
       DRY_RUN,
     ],
+    destroys: {
+      what: "the mesh's record of the site and its VMs",
+      question: ({ words }) => `Remove site ${words['site']} from the mesh?`,
+    },
     examples: [
       ['site remove hill --yes', 'a site whose peers have been removed'],
       ['site remove hill --force --yes', 'although VMs were lost there'],
@@ -119,7 +122,6 @@ async function remove(session: Session): Promise<number> {
   const name = session.word('site')
   const params = { name, force: session.has('force') }
   const dryRun = session.has('dryRun')
-  if (!(await confirmed(session, `site remove ${name}`, `Remove site ${name} from the mesh?`))) return 1
   const site = await session.print('site', 'site.remove', { ...params, dryRun })
   session.note(`site ${site.name} ${dryRun ? 'would be' : 'was'} removed`)
   return 0

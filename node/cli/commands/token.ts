@@ -5,7 +5,7 @@ import type { Answered } from '../../endpoints/control/client.ts'
 import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
 import { envelopeOf, usage } from '../failures.ts'
-import { agreed, asksOperator, DRY_RUN, isYes, YES_AT_TERMINAL } from '../input/confirmation.ts'
+import { asksOperator, confirmed, DRY_RUN, isYes } from '../input/confirmation.ts'
 import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
@@ -61,7 +61,6 @@ export const TOKEN_COMMANDS: readonly Command[] = [
       { flags: '--force', summary: 'with --replaces: you know that the host is off, or reaches no client' },
       { ...EARLY, summary: 'with --replaces: the VMs start while the spare still downloads their disks' },
       { ...DRY_RUN, summary: 'with --replaces: only say what would be lost' },
-      YES_AT_TERMINAL,
       ...SCOPE_FLAGS,
       FOR,
       {
@@ -70,6 +69,7 @@ export const TOKEN_COMMANDS: readonly Command[] = [
           'how long the token is valid; default: 3h, with --replaces 3d, with --sites 1y, for a viewer until it is revoked',
       },
     ],
+    destroys: { what: 'with --replaces and --force, what only the lost host has' },
     examples: [
       ['token create', 'valid for any site, for three hours; a new site is limited'],
       ['token create --site shop-17 --limited', 'the new site commands only itself'],
@@ -220,7 +220,8 @@ async function createForSpare(session: Session, name: string, expiryMs: number):
     return 0
   }
   const force = session.has('force')
-  if (force && !(await agreed(session, `Make a token for a spare that replaces ${place}?`))) return 1
+  const question = `Make a token for a spare that replaces ${place}?`
+  if (force && !(await confirmed(session, 'token create --replaces --force', question))) return 1
   const answered = await session.ask(
     'token.create-spare',
     { name, expiryMs, force, ...earlyOf(session) },

@@ -3,7 +3,7 @@ import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { listed } from '../../base/text.ts'
 import { stopOrder } from '../../reconcile/stop-order.ts'
 import type { Command } from '../command.ts'
-import { agreed, DRY_RUN, YES_AT_TERMINAL } from '../input/confirmation.ts'
+import { agreed, confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { runEach } from '../several.ts'
 import { humanDuration } from '../output/human.ts'
@@ -42,9 +42,9 @@ export const FAILOVER_COMMAND: Command = {
     ...CHOICE_OPTIONS,
     EARLY,
     DRY_RUN,
-    YES_AT_TERMINAL,
     DETACH,
   ],
+  destroys: { what: 'with --force, what the VM has written since its newest copy' },
   examples: [
     ['vm failover web --dry-run', 'how much would be lost'],
     ['vm failover web --force', 'on another host of its site, after a question'],
@@ -118,7 +118,10 @@ async function isAgreed(session: Session, plans: readonly FailoverPlan[]): Promi
   const done = plans.filter(({ mode }) => mode === 'fork' || session.has('force'))
   if (session.has('dryRun') || done.length === 0) return true
   const hosts = [...new Set(done.map(({ to }) => to))]
-  return agreed(session, `Bring ${listed(done.map(({ as }) => as))} back on ${listed(hosts)}?`)
+  const question = `Bring ${listed(done.map(({ as }) => as))} back on ${listed(hosts)}?`
+  return session.has('force')
+    ? confirmed(session, 'vm failover --force', question)
+    : agreed(session, question)
 }
 
 async function bringBack(session: Session, name: string, plan: FailoverPlan): Promise<number> {

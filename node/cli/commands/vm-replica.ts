@@ -1,6 +1,6 @@
 /** `vm replica`: lists and deletes the replicas that this peer holds. Replication is configured with `vm protect`. */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
+import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { momentOf } from '../input/times.ts'
@@ -33,8 +33,8 @@ export const REPLICA_COMMANDS: readonly Command[] = [
       },
       { flags: '--point <point>', summary: 'only the point with this id' },
       DRY_RUN,
-      YES,
     ],
+    destroys: { what: 'the replicas' },
     examples: [
       ['vm replica delete web --before 7d', 'all that are older than a week, after a question'],
       ['vm replica delete web --yes', 'all of them'],

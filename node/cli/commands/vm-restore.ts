@@ -1,7 +1,7 @@
 /** Commands that list the recovery points of a VM, restore the VM to a point, or clone it. */
 import type { Choice, PointView } from '../../rpc/operations/points.ts'
 import type { Command, OptionRow } from '../command.ts'
-import { agreed, nameInQuestion, YES_AT_TERMINAL } from '../input/confirmation.ts'
+import { confirmed, nameInQuestion } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { localTime, momentOf } from '../input/times.ts'
@@ -26,7 +26,6 @@ export const RESTORE_OPTIONS: readonly OptionRow[] = [
     summary: 'leave the VM as it is, and start a copy under this name, without a network',
   },
   { flags: '--no-memory', summary: 'boot the guest, also if the snapshot has its memory' },
-  YES_AT_TERMINAL,
   DETACH,
 ]
 
@@ -53,6 +52,7 @@ export const VM_RESTORE_COMMANDS: readonly Command[] = [
       'of that time; its name, labels and protection stay.',
     arguments: [VM],
     options: [...CHOICE_OPTIONS, ...RESTORE_OPTIONS],
+    destroys: { what: 'the present state of the VM, unless --as is given' },
     examples: [
       ['vm restore web --at 10:42', 'as it was then, after a question'],
       ['vm restore web --at 2h --as web-old', 'a copy beside it, to look at'],
@@ -101,7 +101,8 @@ export async function restore(session: Session, choice: Choice, id?: string): Pr
   if (as !== undefined) return runJob(session, 'vm.copy', { name, point, as, isolated: true })
   const to = snapshot === '' ? localTime(at) : `${snapshot} of ${localTime(at)}`
   const vm = await nameInQuestion(session, 'vm', name)
-  if (!(await agreed(session, `End the guest of ${vm}, and take it back to ${to}?`))) return 1
+  const question = `End the guest of ${vm}, and take it back to ${to}?`
+  if (!(await confirmed(session, `a restore over ${session.word('vm')}`, question))) return 1
   return runJob(session, 'vm.restore', { name, point, memory: session.values['memory'] !== false })
 }
 

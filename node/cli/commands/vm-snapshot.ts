@@ -2,7 +2,7 @@
 import { SNAPSHOT_VMS_MAX } from '../../../protocols/limits.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { Command } from '../command.ts'
-import { confirmedForVms, YES } from '../input/confirmation.ts'
+import { confirmedForVms } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM } from './arguments.ts'
@@ -57,6 +57,7 @@ export const VM_SNAPSHOT_COMMANDS: readonly Command[] = [
     about: 'The guest is ended, and starts again if it ran. The state that it had becomes another snapshot.',
     arguments: [VM, SNAPSHOT],
     options: RESTORE_OPTIONS,
+    destroys: { what: 'the present state of the VM, unless --as is given' },
     examples: [['vm snapshot restore web before-upgrade', 'after a question']],
     timeout: '2h',
     run: (session) => restore(session, { point: session.word('snapshot') }),
@@ -67,7 +68,7 @@ export const VM_SNAPSHOT_COMMANDS: readonly Command[] = [
     summary: 'Delete snapshots of a VM',
     about: 'The VM and its other snapshots stay as they are.',
     arguments: [VM, { ...SNAPSHOT, several: 'in turn' }],
-    options: [YES],
+    destroys: { what: 'the snapshots' },
     examples: [['vm snapshot delete web before-upgrade --yes', 'without a question, for scripts']],
     timeout: '30s',
     run: remove,

@@ -1,7 +1,7 @@
 /** Commands for VMs, except `vm create` and `vm move`. */
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { Command } from '../command.ts'
-import { confirmedForVms, DRY_RUN, YES, YES_AT_TERMINAL } from '../input/confirmation.ts'
+import { confirmedForVms, DRY_RUN } from '../input/confirmation.ts'
 import { clean, shownWithSites } from '../../base/text.ts'
 import type { Session } from '../session.ts'
 import { lastBackupText } from '../output/last-backup.ts'
@@ -65,9 +65,9 @@ export const VM_COMMANDS: readonly Command[] = [
       { flags: '--to <mesh>', summary: 'a login of mesh list, or LOGIN/PEER for the site of that peer' },
       { flags: '--start', summary: 'start it there' },
       MAP_BRIDGE,
-      YES_AT_TERMINAL,
       DRY_RUN,
     ],
+    destroys: { what: "the VM's protection in this mesh, where it can no longer start" },
     examples: [['vm transfer web --to lab --start', 'to the mesh of godwit login lab']],
     timeout: JOB_TIMEOUT,
     run: async (session) => (await import('../meshes/transfer.ts')).transfer(session),
@@ -87,9 +87,9 @@ export const VM_COMMANDS: readonly Command[] = [
           'delete a VM whose host is gone for good, and free its name; if the host comes back, it stops the guest and keeps the disks',
       },
       ...QUEUE_FLAGS,
-      YES,
       DRY_RUN,
     ],
+    destroys: { what: 'the VMs and their disks' },
     examples: [
       ['vm delete web', 'after a question'],
       ['vm delete web db --yes', 'without a question, for scripts'],

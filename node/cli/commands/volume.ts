@@ -1,6 +1,6 @@
 /** Commands that create, list, show and delete volumes. The flag that attaches a volume is in volume-flag.ts. */
 import type { Command } from '../command.ts'
-import { confirmed, DRY_RUN, nameInQuestion, YES } from '../input/confirmation.ts'
+import { DRY_RUN, nameInQuestion } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
@@ -70,15 +70,17 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     summary: 'Delete a volume that is not attached, and its data',
     about: 'Snapshots, replicas and backups of its earlier holders keep what they have of it.',
     arguments: [VOLUME],
-    options: [YES, DRY_RUN],
+    options: [DRY_RUN],
+    destroys: {
+      what: 'the data of the volume',
+      question: async (session) =>
+        `Delete volume ${await nameInQuestion(session, 'volume', session.word('volume'))} and its data?`,
+    },
     examples: [['volume delete data --yes', 'without a question']],
     timeout: '30s',
     async run(session) {
       const typed = session.word('volume')
       const dryRun = session.has('dryRun')
-      const volume = await nameInQuestion(session, 'volume', typed)
-      if (!(await confirmed(session, `volume delete ${typed}`, `Delete volume ${volume} and its data?`)))
-        return 1
       await session.print('volume', 'volume.delete', { ...placeOf(typed), dryRun })
       session.note(`volume ${typed} ${dryRun ? 'would be' : 'was'} deleted`)
       return 0

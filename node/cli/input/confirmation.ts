@@ -2,8 +2,9 @@
 import { usage } from '../failures.ts'
 import { clean } from '../../base/text.ts'
 import type { Session } from '../session.ts'
+import { type Command, YES } from '../command.ts'
 
-export const YES = { flags: '-y, --yes', summary: 'assume yes; required in scripts' } as const
+export { YES }
 /** The --yes flag of commands that ask through `agreed`, which never asks a script. */
 export const YES_AT_TERMINAL = {
   ...YES,
@@ -18,6 +19,17 @@ export const DRY_RUN = { flags: '--dry-run', summary: 'show what would be done, 
 export async function confirmed(session: Session, command: string, question: string): Promise<boolean> {
   return session.has('dryRun') || session.once(question, () => confirm(session, command, question))
 }
+
+/** Asks the question of a command's row, if the row has one for the typed flags. Returns false if the operator declines. */
+export async function confirmedByRow(session: Session, { destroys, name }: Command): Promise<boolean> {
+  if (!needsConsent(session)) return true
+  const question = await destroys?.question?.(session)
+  const typed = new Set([...Object.values(session.words), ...session.names].filter(Boolean))
+  return question === undefined || confirmed(session, [name, ...typed].join(' '), question)
+}
+
+/** Whether a command that is about to destroy something has to ask, or to refuse in a script. */
+export const needsConsent = (session: Session): boolean => !session.has('yes') && !session.has('dryRun')
 
 /** Asks for confirmation like `confirmed`, and names each VM in the question as `site/name`. */
 export function confirmedForVms(

@@ -25,7 +25,7 @@ import { bridgesOf } from '../commands/vm-move.ts'
 import { envelopeOf, INTERRUPTED, Refused, usage } from '../failures.ts'
 import { ofProject } from '../imports/new-images.ts'
 import { importDisks } from '../imports/own-disks.ts'
-import { agreed } from '../input/confirmation.ts'
+import { confirmed } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { withSocket } from '../standard-streams.ts'
 import { exitOf, follow, type JobEnd } from '../waits/job.ts'
@@ -85,8 +85,8 @@ async function between(ends: Ends, login: string): Promise<number> {
     here.note(`${name} would be barred here, and created at ${to.site} of ${login}`)
     return 0
   }
-  if (!(await agreed(here, `Bar ${name} from starting here, and create it at ${to.site} of ${login}?`)))
-    return 1
+  const question = `Bar ${name} from starting here, and create it at ${to.site} of ${login}?`
+  if (!(await confirmed(here, `vm transfer ${name}`, question))) return 1
 
   // The request that bars the VM from starting carries the hash of its spec, so that one of two concurrent transfers
   // finds the spec changed and fails.

@@ -22,6 +22,7 @@ export function commandTree(): object {
       aliases: command.aliases ?? [],
       summary: command.summary,
       about: command.about ?? '',
+      destroys: command.destroys?.what ?? null,
       synopsis: synopsis(command),
       arguments: (command.arguments ?? []).map(({ isList, name, optional, rest, several, summary }) => ({
         name,

@@ -58,7 +58,7 @@ export async function replica(seconds: number, print: (line: string) => void): P
     const point = (await newest()) as PointView
     const promised = acknowledged.findLast(({ atMs }) => atMs < Date.parse(point.at))?.rows ?? 0
     print(`going back to ${point.at}, before which ${promised} rows were acknowledged`)
-    must(await mesh.godwit(crane, ['vm', 'restore', VM, '--point', point.id], { limitMs: SLOW_MS }))
+    must(await mesh.godwit(crane, ['vm', 'restore', VM, '--point', point.id, '--yes'], { limitMs: SLOW_MS }))
     let found: string | undefined
     const counts = async (): Promise<boolean> => {
       const again = new Client(lab.exec(crane.name, crane.name), SERVER)

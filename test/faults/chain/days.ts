@@ -193,7 +193,7 @@ async function loseOnlyHost(chain: Chain, shop: Shop, replace: Replace): Promise
 async function plugSpare(chain: Chain, lost: Host): Promise<void> {
   const { hosts } = chain
   const spare = await hosts.add(lost.site, lost.port, lost)
-  const token = await chain.type(`token create --replaces ${lost.site}/${lost.name} --force`)
+  const token = await chain.type(`token create --replaces ${lost.site}/${lost.name} --force --yes`)
   writeFileSync(join(spare.disk.folder, 'token'), token)
   hosts.mesh.launch(spare.peer)
   await chain.untilSale(lost.site as Shop)

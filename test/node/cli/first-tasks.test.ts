@@ -41,7 +41,7 @@ test.serial('only new and growing VMs leave hosts their reserved memory', (t) =>
     stage.cluster.host('harbour-2').cutPower()
     await sees('vm list -c host,state', /harbour-[13] +running/)
     await run('vm delete db --yes')
-    await run('backup restore /nas db')
+    await run('backup restore /nas db --yes')
   }),
 )
 

@@ -155,7 +155,9 @@ for (const older of ['no site', 'harbour', 'hill'])
       await type('vm create till --site hill --image guest --yes')
       t.regex(await type(`vm protect ${name} --every 3h`), /3h/)
       await type(`vm backup ${name} --to /nas --plain`)
-      t.like(JSON.parse(await type(`backup restore /nas ${name} --json -q`)), { item: { kind: 'restore' } })
+      t.like(JSON.parse(await type(`backup restore /nas ${name} --json -q --yes`)), {
+        item: { kind: 'restore' },
+      })
       t.regex(await type(`vm backup ${name} --to /nas --every 1d`), /till +\/nas/)
       await type(`vm backup ${name} --to /nas --off`)
       t.regex(await type(`vm backup ${name} --to /nas --off`, 2), /no regular backups.*show hill\/till/s)

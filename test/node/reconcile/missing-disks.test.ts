@@ -150,7 +150,7 @@ for (const failover of ['automatic', 'manual'])
       host.unmountDisks()
       if (failover === 'manual') {
         await advised('vm failover harbour/till --force')
-        await run('vm failover harbour/till --force')
+        await run('vm failover harbour/till --force --yes')
       }
       await isBack()
     }),

@@ -54,11 +54,11 @@ const withTills =
 test.serial(
   'restore and prune touch only the VM of the site that is named',
   withTills(async (t, { backups, restores, run }) => {
-    await run('backup restore /nas harbour/till')
-    await run('backup restore /nas till')
+    await run('backup restore /nas harbour/till --yes')
+    await run('backup restore /nas till --yes')
     t.deepEqual([await restores('harbour/till'), await restores('hill/till')], [2, 0])
     await run('vm backup harbour/till hill/till --to /nas')
-    await run('backup prune /nas harbour/till --keep 5s')
+    await run('backup prune /nas harbour/till --keep 5s --yes')
     t.deepEqual(
       (await backups('till')).map(({ site }) => site),
       ['hill', 'harbour', 'hill'],
@@ -73,7 +73,7 @@ test.serial(
     await run('vm rename harbour/till other')
     await stage.linger()
     t.regex(await run('backup restore /nas till', 2), /with harbour\/other/)
-    await run('backup prune /nas till --keep 5s', 2)
+    await run('backup prune /nas till --keep 5s --yes', 2)
     t.is(await restores('hill/till'), 0)
   }),
 )
@@ -127,7 +127,7 @@ test.serial(
   'advice from another site names that site, in errors, jobs and views',
   withTills(async (t, { json, run, stage }) => {
     for (const { hypervisor } of stage.cluster.hostsOf('hill')) hypervisor.refuse = 'no room'
-    t.regex(await run('backup restore /nas hill/till', 1), /the change stands.*vm logs hill\/till/s)
+    t.regex(await run('backup restore /nas hill/till --yes', 1), /the change stands.*vm logs hill\/till/s)
     const job = (await json<JobView[]>('job list')).find(({ kind }) => kind === 'restore')
     t.is(job?.next, 'godwit vm logs hill/till')
     t.is((await json<JobView>(`job show ${job?.id}`)).next, 'godwit vm logs hill/till')
@@ -158,7 +158,7 @@ test.serial(
     const macOf = async () => /mac: \S+/.exec(await run('vm show hill/till -o yaml'))?.[0]
     const mac = await macOf()
     t.truthy(mac)
-    await run(`backup restore /nas hill/till --point ${(await backups('hill/till'))[0]?.id}`)
+    await run(`backup restore /nas hill/till --point ${(await backups('hill/till'))[0]?.id} --yes`)
     t.deepEqual([await restores('hill/till'), await macOf()], [1, mac])
 
     await run('vm rename hill/till front')
@@ -277,7 +277,7 @@ longSerial(
     for (const peer of ['harbour-1', 'hill-1'])
       t.regex(await run('vm show harbour/till', 8, peer), /godwit vm show hill\/till/)
     t.regex(await run('backup restore /nas harbour/till', 8), /same command with hill\/till: it has moved/)
-    await run('backup restore /nas hill/till')
+    await run('backup restore /nas hill/till --yes')
     t.is(await restores('hill/till'), 1)
   }),
 )
@@ -318,7 +318,7 @@ longSerial(
     await stage.linger()
     t.regex(await run('backup restore /nas --all --site hill'), /volume data is data-db now/)
     t.deepEqual(running(), ['hill/db', 'hill/till'])
-    await run('backup restore /nas hill/db')
+    await run('backup restore /nas hill/db --yes')
     await run('backup restore /nas --all --site harbour --to hill', 2)
   }),
 )

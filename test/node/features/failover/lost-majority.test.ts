@@ -115,9 +115,9 @@ for (const hasVm of [false, true])
   test(`a site ${hasVm ? 'whose VM has no replica' : 'without VMs'} gives up its majority too`, async (t) => {
     const mesh = new Sites(1, 1)
     if (hasVm) mesh.add('web', 'aa-1')
-    t.is((await mesh.type('bb-1', SCRIPTED)).code, 4)
+    t.is((await mesh.type('bb-1', `${SCRIPTED} --yes`)).code, 4)
     mesh.lose()
-    const { code, err, out } = await mesh.type('bb-1', SCRIPTED)
+    const { code, err, out } = await mesh.type('bb-1', `${SCRIPTED} --yes`)
     t.is(code, 0, err)
     t.is(/web +left/.test(out), hasVm)
     t.is((await mesh.type('bb-1', 'peer remove aa-1 --force --yes')).code, 0)
@@ -130,7 +130,7 @@ long('a VM whose replica is on a silent host does not count as one without a rep
   mesh.lose('cc')
   mesh.lose()
   mesh.run(60_000)
-  const { code, err } = await mesh.type('bb-1', SCRIPTED)
+  const { code, err } = await mesh.type('bb-1', `${SCRIPTED} --yes`)
   t.is(code, 5, err)
   t.regex(err, /the mesh was recovered[^]*replicas may be on cc-1/)
   t.deepEqual(mesh.whereRuns(id), [])
@@ -146,7 +146,7 @@ long('both sides of a cut take the VMs of the other, and each VM runs once after
     ['aa-2', 'bb', 'aa'],
     ['bb-2', 'aa', 'bb'],
   ] as const) {
-    const { code, err } = await mesh.type(at, `site recover ${lost} --to ${to} --force --recover-mesh`)
+    const { code, err } = await mesh.type(at, `site recover ${lost} --to ${to} --force --recover-mesh --yes`)
     t.is(code, 0, err)
   }
   t.is(new Set(mesh.generations()).size, 2)
@@ -163,7 +163,7 @@ long('a site that is cut off from a majority of other sites recovers no mesh', a
   const mesh = new Sites(1, 1, 1)
   const id = mesh.add('web', 'aa-1', 'bb')
   mesh.cluster.network.cutSite('bb')
-  t.not((await mesh.type('bb-1', SCRIPTED)).code, 0)
+  t.not((await mesh.type('bb-1', `${SCRIPTED} --yes`)).code, 0)
   t.like(mesh.typed('bb-1', 'site.recover.mesh', { name: 'aa', to: 'bb' }), { value: { on: '' } })
   t.deepEqual(mesh.generations(), [0, 0, 0])
   t.deepEqual(mesh.whereRuns(id), ['aa-1'])
@@ -181,7 +181,7 @@ long('the newest surviving log is recovered, wherever the command is typed', asy
   mesh.run(5_000)
   mesh.lose()
   t.notRegex((await mesh.type(behind, 'project list')).out, /late/)
-  const typed = mesh.type(behind, SCRIPTED)
+  const typed = mesh.type(behind, `${SCRIPTED} --yes`)
   const letFollow = (): void => {
     if (mesh.context(newest).agreement.mesh.generation === 0) mesh.world.after(100, letFollow)
     else Reflect.deleteProperty(mesh.context(behind).agreement.mesh, 'learn')
@@ -202,7 +202,7 @@ long('a limited site is refused, and follows the recovery of a trusted site', as
   mesh.run(3_000)
   mesh.lose(voter)
   mesh.run(60_000)
-  const line = (to: string): string => `site recover ${voter} --to ${to} --force --recover-mesh`
+  const line = (to: string): string => `site recover ${voter} --to ${to} --force --recover-mesh --yes`
   for (const [at, to] of [
     ['cc', 'cc'],
     ['cc', other],
@@ -222,9 +222,9 @@ long('a site with signers is given up only by a signer, and follows once that is
   for (const host of mesh.cluster.hosts) host.signers.push(KEY)
   mesh.run(5_000)
   mesh.lose()
-  t.regex((await mesh.type('bb-1', SCRIPTED)).err, /sign/)
+  t.regex((await mesh.type('bb-1', `${SCRIPTED} --yes`)).err, /sign/)
   t.deepEqual(mesh.generations(), [0])
-  const { code, err } = await mesh.type('bb-1', `${SCRIPTED} --sign-with key`)
+  const { code, err } = await mesh.type('bb-1', `${SCRIPTED} --yes --sign-with key`)
   t.is(code, 0, err)
   t.regex(err, /raft confirm/)
   mesh.host('aa-1').start()

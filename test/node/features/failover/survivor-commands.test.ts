@@ -53,7 +53,7 @@ long('the survivor takes over all VMs of the only voter, each after its dependen
   const partly = await type(mesh, 'aa-2', 'vm failover app nosuch db --dry-run')
   t.is(partly.code, 7)
   t.regex(partly.out, /db .* takeover[^]*app .* takeover/)
-  const ran = await type(mesh, 'aa-2', 'vm failover --host aa-1 --force')
+  const ran = await type(mesh, 'aa-2', 'vm failover --host aa-1 --force --yes')
   t.is(ran.code, 0)
   t.regex(ran.out, /db[^]*app/)
   t.deepEqual(

@@ -18,7 +18,7 @@ test('a bar holds through a restore, a move and a power cut, and a copy does not
     await run(
       'vm stop till',
       'vm set till --barred sold',
-      'vm snapshot restore till before',
+      'vm snapshot restore till before --yes',
       'vm move till --to harbour-3',
     )
     const host = stage.cluster.host('harbour-3')
