@@ -8,7 +8,6 @@ import { flushCompileCache } from 'node:module'
 import { describeFailure, type Failure, failureOf } from '../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../protocols/outcome.ts'
 import type { Config } from './base/config/config.ts'
-import { isLoopback } from './base/config/loopback.ts'
 import { keepNames } from './endpoints/control/names-file.ts'
 import type { Peer } from './endpoints/control/peer.ts'
 import { endLostRestarts } from './endpoints/control/restart-file.ts'
@@ -80,15 +79,9 @@ export async function up(
     if (config.http.listen !== 'off' && stopReason === undefined) {
       // The status server is loaded only if needed, to save memory.
       const { serveStatus } = await import('./endpoints/status/server.ts')
-      const { certFile, hosts, keyFile, listen, tokens } = config.http
+      const { certFile, hosts, keyFile, listen } = config.http
       const tls = certFile === '' ? undefined : { certFile, keyFile }
       opened.status = await serveStatus({ address: listen, hosts, peer: opened.peer, log, tls })
-      const isOpen = tokens === 'auto' && peer.access(undefined) === 'allowed'
-      if (isOpen && !isLoopback(new URL(opened.status.address).hostname))
-        log.warn(
-          { http: opened.status.address },
-          'everyone who reaches the status endpoint can read it; godwit token create --role viewer ends that',
-        )
     }
   } catch (error) {
     const failure = failureOf(error)

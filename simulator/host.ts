@@ -221,7 +221,7 @@ export class SimHost {
         guestAccess: 'mesh',
         signers: this.signers,
         operatorPort: 4713,
-        http: { url: '', tokens: 'auto', problem: () => '' },
+        http: { url: '', tokens: 'required', problem: () => '' },
       },
       this.#ports(),
     )

@@ -66,7 +66,7 @@ test.serial(
     await run('front --forward 8080:80 --health http:80/ --health-interval 1s')
     await sites.godwit('tower', 'wait vm/front --for healthy')
     t.is(await inside('front', `${FETCH} www.example.test`), '11.0.1.10')
-    const page = `${sites.peer('tower').ports.http}/metrics`
+    const page = `${sites.peer('tower').ports.http}/healthz`
     t.not(await sh(`busybox wget -qO- 127.0.0.1:${page}`), '')
     t.is(
       await inside('front', `${FETCH} 10.0.2.2:${page} || ${FETCH} 10.0.2.3:${page} || echo closed`),

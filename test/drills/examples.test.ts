@@ -18,6 +18,8 @@ import { Browser } from './browser.ts'
 
 const LIMIT_MS = 15 * 60_000
 const EXAMPLES = join(import.meta.dirname, '../../docs/examples')
+// The example of single sign-on has a proxy with its own login, and asks for this setting.
+process.env['GODWIT_HTTP_TOKENS'] = 'off'
 const mesh = new Mesh()
 const file = (name: string): string => join(mesh.folder, name)
 const example = (name: string): string => readFileSync(join(EXAMPLES, name), 'utf8')

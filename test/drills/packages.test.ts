@@ -115,8 +115,12 @@ mdns: false\nhttp: { listen: '127.0.0.1:${port + 3}' }\ndriver: tcg\n`,
       () => (heartbeats(godwit('vm', 'logs', 'counter').split('\n')).at(-1)?.count ?? 0) > 5,
     )
     t.regex(godwit('vm', 'list'), /counter +harbour +quay +running/)
-    t.regex(await (await fetch(`http://127.0.0.1:${port + 3}/`)).text(), /<script>\n'use strict'/)
-    t.regex(await (await fetch(`http://127.0.0.1:${port + 3}/metrics`)).text(), /^godwit_/m)
+    const headers = { authorization: `Bearer ${godwit('token', 'create', '--role', 'viewer', '-q').trim()}` }
+    t.regex(
+      await (await fetch(`http://127.0.0.1:${port + 3}/`, { headers })).text(),
+      /<script>\n'use strict'/,
+    )
+    t.regex(await (await fetch(`http://127.0.0.1:${port + 3}/metrics`, { headers })).text(), /^godwit_/m)
   } finally {
     // A guest would outlive its peer.
     spawnSync(join(folder, 'bin/godwit'), ['vm', 'stop', 'counter', '--kill'], { cwd: folder, env })

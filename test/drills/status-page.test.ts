@@ -17,6 +17,9 @@ const SCREENS: readonly Screen[] = [
   { width: 1_920, height: 1_080, dark: true },
 ]
 
+// The browser reads the page without a token.
+process.env['GODWIT_HTTP_TOKENS'] = 'off'
+
 const mesh = new Mesh()
 let browser: Browser
 let crane: Peer | undefined

@@ -2,7 +2,7 @@
 import { copyFileSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import ava, { type ExecutionContext } from 'ava'
-import { Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { fetchStatus, Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { useQemu10 } from '../guest/qemu-10.ts'
 import { built } from '../guest/server-image.ts'
 import { Browser } from './browser.ts'
@@ -198,7 +198,7 @@ test('a viewer is offered nothing that would be refused', async (t) => {
   }
   t.deepEqual([...buttons], ['Copies', 'Details'])
   t.notRegex(await ui.textOf('.tabs'), /Console|Screen/)
-  t.is((await fetch(`http://127.0.0.1:${quay.ports.http}/v1/vms`, { method: 'POST' })).status, 405)
+  t.is((await fetchStatus(quay, '/v1/vms', 'POST')).status, 405)
 })
 
 test('it is deleted only after a yes', async (t) => {

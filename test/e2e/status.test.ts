@@ -7,7 +7,7 @@ import { envelopeSchema } from '../../node/endpoints/status/app.ts'
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import { importGuest } from './guests.ts'
 import { faultsOf } from './prometheus.ts'
-import { Mesh, must, type Peer } from './support.ts'
+import { fetchStatus, Mesh, must, type Peer } from './support.ts'
 
 const mesh = new Mesh()
 let crane: Peer
@@ -35,8 +35,7 @@ test.before('a peer with an image, a VM, a fleet and a job', async () => {
 })
 test.after.always(() => mesh.close())
 
-const get = (path: string, method = 'GET'): Promise<Response> =>
-  fetch(`http://127.0.0.1:${crane.ports.http}${path}`, { method })
+const get = (path: string, method = 'GET'): Promise<Response> => fetchStatus(crane, path, method)
 
 const reads = Object.entries(OPERATIONS).flatMap(([method, { path }]) =>
   path === undefined ? [] : [[method as Method, path] as const],
@@ -44,6 +43,13 @@ const reads = Object.entries(OPERATIONS).flatMap(([method, { path }]) =>
 /** A single site that is well has none of these. */
 const EMPTY = new Set(['/v1/problems', '/v1/links', '/v1/networks', '/v1/tunnels'])
 const others = ['/', '/healthz', '/readyz', '/metrics', '/openapi.json']
+
+test('without a token only the health probes answer', async (t) => {
+  for (const path of [...others, ...reads.map(([, each]) => each)]) {
+    const { status } = await fetch(`http://127.0.0.1:${crane.ports.http}${path}`)
+    t.is(status, path === '/healthz' || path === '/readyz' ? 200 : 401, path)
+  }
+})
 
 test('every read answers by its schema', async (t) => {
   t.true(reads.length >= 6)

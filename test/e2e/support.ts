@@ -315,6 +315,19 @@ const command = ({ prefix, config, launcher, node }: Peer, flags: readonly strin
   config,
 ]
 
+const viewerTokens = new WeakMap<Peer, Promise<string>>()
+
+/** Requests a path of a peer's status endpoint, with a viewer token that the peer makes for the first request. */
+export async function fetchStatus(peer: Peer, path: string, method = 'GET'): Promise<Response> {
+  if (!viewerTokens.has(peer))
+    viewerTokens.set(
+      peer,
+      new Mesh().ask<{ token: string }>(peer, 'token.create-viewer').then(({ token }) => token),
+    )
+  const headers = { authorization: `Bearer ${await viewerTokens.get(peer)}` }
+  return fetch(`http://127.0.0.1:${peer.ports.http}${path}`, { method, headers })
+}
+
 export const logOf = ({ config }: Peer): string => config.replace(/yaml$/, 'log')
 
 /** The keepers and guests that a data folder names, dead or alive. */

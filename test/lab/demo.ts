@@ -367,7 +367,7 @@ function makePeer(demo: Demo, site: string, name: string, index: number): Peer {
       `markDir: ${join(demo.folder, 'marks')}`,
       `name: ${name}`,
       `listen: [/ip4/${address}/tcp/${port}]`,
-      `http: { listen: '127.0.0.1:${own ? 4780 : 4780 + index + 1}' }`,
+      `http: { listen: '127.0.0.1:${own ? 4780 : 4780 + index + 1}', tokens: off }`,
       'capacity: { cpus: 2, memoryMiB: 1024, diskGiB: 8 }',
       '',
     ].join('\n'),

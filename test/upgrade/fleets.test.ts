@@ -17,6 +17,9 @@ vm: { memory: ${memory}, disks: [{ image: guest, replace: true }] }
 update: { bake: 1s }
 `
 
+// The browser reads the status page without a token.
+process.env['GODWIT_HTTP_TOKENS'] = 'off'
+
 longSerial(
   'a site that returns with too old a godwit runs on, and both sides say what to install',
   async (t) => {

@@ -19,6 +19,8 @@ const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
 
 // Bad frames are logged at this level.
 process.env['GODWIT_LOG_LEVEL'] = 'debug'
+// The metrics are read at a feature level at which no viewer token can be made.
+process.env['GODWIT_HTTP_TOKENS'] = 'off'
 
 type Version = 'older' | 'newer'
 const launcher = (version: Version): string => (version === 'older' ? launcherOf(FIRST) : LAUNCHER)

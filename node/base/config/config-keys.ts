@@ -184,8 +184,8 @@ const ROWS = [
     key: 'http.tokens',
     kind: 'text',
     summary:
-      'whether the status endpoint asks for a token of `godwit token create --role viewer`: required, off, or auto',
-    otherwise: 'auto: once the mesh has had such a token',
+      'whether the status endpoint asks for a token of `godwit token create --role viewer`: required, or off',
+    otherwise: 'required',
   },
   {
     key: 'http.hosts',

@@ -234,7 +234,11 @@ export const SCHEMAS = {
   copyPorts: z.string().refine(isPortRange, 'must be a range of ports: 4800-4999'),
   mdns: boolean,
   'http.listen': orOff(z.string().max(256).refine(isHttpAddress, 'must be address:port, or off')),
-  'http.tokens': orOff(z.enum(['auto', 'required', 'off'])),
+  // A file of release 0.3.0 may say `auto`, which must not keep an upgraded peer from starting.
+  'http.tokens': z.preprocess(
+    (value) => (value === 'auto' ? 'required' : value),
+    orOff(z.enum(['required', 'off'])),
+  ),
   'http.hosts': listOf(
     z
       .array(

@@ -308,7 +308,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     tunnelPort: 4714,
     mdns: true,
     'http.listen': '127.0.0.1:4780',
-    'http.tokens': 'auto',
+    'http.tokens': 'required',
     'http.hosts': [],
     'http.certFile': '',
     'http.keyFile': given['http.certFile'] ?? '',

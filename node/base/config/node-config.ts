@@ -61,8 +61,8 @@ export type AlertLimits = {
   readonly clockMinutes: number
 }
 
-/** `http.tokens` of the configuration: `auto` asks for a token once the mesh has had one. */
-export type TokenRule = 'auto' | 'required' | 'off'
+/** `http.tokens` of the configuration: whether the status endpoint asks for a viewer token. */
+export type TokenRule = 'required' | 'off'
 
 /** A web service that takes alerts, by its key in the configuration. */
 export type Service = 'webhook' | 'slack' | 'discord' | 'ntfy' | 'gotify'

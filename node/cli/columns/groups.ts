@@ -43,7 +43,7 @@ function stateOfGroup({ ageMs, group, leader, missing, role, unwritable }: Group
 
 /** Describes the status endpoint. Peers of older releases do not send `httpReaders` and `httpProblem`. */
 function endpointText({ http, httpProblem, httpReaders }: StatusView): string {
-  const open = 'everyone who reaches it can read it (godwit token create --role viewer)'
+  const open = 'everyone who reaches it can read it (http.tokens is off)'
   return [http || 'off', httpReaders === 'everyone' ? open : '', httpProblem ?? '']
     .filter((text) => text !== '')
     .join(': ')

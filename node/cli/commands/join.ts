@@ -43,10 +43,8 @@ export const INIT: Command = {
     const { initialise } = await import('../../cluster/data-folder/init.ts')
     const { name } = read.config
     await session.showItem('joined', must(await initialise(read.config, { site, name })))
-    const isClosed = read.file === undefined && !read.typed.has('http.tokens')
-    const typed: Read['typed'] = isClosed ? new Map([...read.typed, ['http.tokens', 'required']]) : read.typed
-    const isWritten = await nameNextStep(session, { ...read, typed })
-    if (isWritten && isClosed)
+    const isWritten = await nameNextStep(session, read)
+    if (isWritten && read.config.http.tokens === 'required')
       session.note('the status page asks for a token: godwit token create --role viewer')
     return 0
   },

@@ -176,7 +176,7 @@ function misdirected(res: ServerResponse, host: string): void {
     .writeHead(421, { ...HEADERS, 'content-type': 'text/plain; charset=UTF-8' })
     .end(
       `This endpoint listens on loopback and asks for no token, so it does not answer to the name ${name}: any web page could read it that way.\n` +
-        `Behind a proxy, add "http.hosts: [${name}]" to the configuration of the peer, or create a token: godwit token create --role viewer\n`,
+        `Behind a proxy, add "http.hosts: [${name}]" to the configuration of the peer, or remove "http.tokens: off" from it.\n`,
     )
 }
 

@@ -40,7 +40,7 @@ import { isUnaccepted } from './signers.ts'
 import { type Limits, limitsOfNewSite } from '../../state/site-rights.ts'
 import { WAYS_BACK } from '../../../protocols/features.ts'
 import { exceedsSponsor } from '../../state/operator-tokens.ts'
-import { accessWith, expiryText } from './viewer-tokens.ts'
+import { expiryText } from './viewer-tokens.ts'
 import type { Context, Handlers } from './context.ts'
 import { wasReplaced } from '../../../storage/raft-salvage.ts'
 import { hostState, hostStatus } from '../../observation/host-status.ts'
@@ -497,11 +497,10 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
   }
 }
 
-function readersOf({ agreement, config, ports }: Context): StatusView['httpReaders'] {
+function readersOf({ config }: Context): StatusView['httpReaders'] {
   const { tokens, url } = config.http
   if (url === '') return 'nobody'
-  const { state } = agreement.mesh
-  if (accessWith(undefined, tokens, state, ports.secrets, ports.clock.wallMs()) !== 'allowed') return 'tokens'
+  if (tokens === 'required') return 'tokens'
   return isLoopback(new URL(url).hostname) ? 'this-host' : 'everyone'
 }
 

@@ -86,7 +86,6 @@ export function accessWith(
 ): Access {
   if (rule === 'off') return 'allowed'
   if (mesh === '') return 'unknown'
-  if (rule === 'auto' && viewerTokens === undefined) return 'allowed'
   if (token === undefined) return 'missing'
   if (!token.startsWith(PREFIX)) return 'invalid'
   const hash = Buffer.from(secrets.hash(Buffer.from(token.slice(PREFIX.length), 'base64url')))

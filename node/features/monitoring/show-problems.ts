@@ -75,7 +75,4 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   hasUnpublishedSigners: context.border.isClosed && context.agreement.mesh.lacks(FLEETS) !== undefined,
   ...knownAdvice(context),
   witness: context.agreement.site.state.witness,
-  // A status endpoint that needs no token is reported only if `http.tokens` is `auto`. With `off`, the operator has
-  // declared that something else handles authentication.
-  isEndpointOpen: status.httpReaders === 'everyone' && context.config.http.tokens === 'auto',
 })

@@ -74,6 +74,7 @@ async function measure(idleMs: number): Promise<Figures> {
   const address = `127.0.0.1:${await freePort()}`
   const env = {
     ...process.env,
+    GODWIT_HTTP_TOKENS: 'off',
     GODWIT_DATA_DIR: folder,
     GODWIT_MARK_DIR: join(folder, 'marks'),
     GODWIT_NAME: 'bench',

@@ -10,7 +10,7 @@ import type { Clock } from '../../../protocols/clock.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { must as valueOf } from '../../../protocols/outcome.ts'
 import { openStore } from '../../../storage/level/store.ts'
-import { Mesh, must, type Peer, until } from '../../e2e/support.ts'
+import { fetchStatus, Mesh, must, type Peer, until } from '../../e2e/support.ts'
 import { lower, type Row } from '../bench.ts'
 import { createHalted, importHalted, lookAround, type Part, whileWatched } from './readings.ts'
 
@@ -41,7 +41,7 @@ export const manyPoints: Part = async (shares, print) => {
       await until('the peer to start', async () => (await mesh.try(peer, 'status')).ok, 10 * 60_000)
       rows.push(lower(name, 'start_s', (performance.now() - startedMs) / 1_000, 's'))
       await until('its endpoint', () =>
-        fetch(`http://127.0.0.1:${peer.ports.http}/`).then(
+        fetchStatus(peer, '/').then(
           ({ ok }) => ok,
           () => false,
         ),

@@ -2,15 +2,15 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { finished } from '../../e2e/guests.ts'
-import type { Mesh, Peer } from '../../e2e/support.ts'
+import { fetchStatus, type Mesh, type Peer } from '../../e2e/support.ts'
 import { lower, type Row } from '../bench.ts'
 import { cpuSeconds } from '../footprint/readings.ts'
 
 /** @param shares Of the full size, the smallest first. */
 export type Part = (shares: readonly number[], print: (line: string) => void) => Promise<Row[]>
 
-export const get = async ({ ports }: Peer, path: string): Promise<Response> => {
-  const answer = await fetch(`http://127.0.0.1:${ports.http}${path}`)
+export const get = async (peer: Peer, path: string): Promise<Response> => {
+  const answer = await fetchStatus(peer, path)
   if (!answer.ok) throw new Error(`${path}: ${answer.status} ${await answer.text()}`)
   return answer
 }

@@ -91,8 +91,6 @@ export type Known = {
   readonly recommended?: readonly Recommended[]
   /** The id of this site's witness in another site. */
   readonly witness?: string | undefined
-  /** Whether the status endpoint of this peer answers other machines without a token, and no operator has configured that. */
-  readonly isEndpointOpen: boolean
 }
 
 export type Detail = {

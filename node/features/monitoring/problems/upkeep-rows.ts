@@ -31,16 +31,6 @@ export const UPKEEP_ROWS = {
     next: () => ['godwit', 'config', 'show', '--origin'],
     does: () => 'see which files it uses',
   }),
-  'open-endpoint': row<string>({
-    level: 'watch',
-    of: ({ isEndpointOpen, status }) => (isEndpointOpen ? [status.http] : []),
-    title: (_, { status }) => `Everyone who reaches ${status.peer} can read its status page`,
-    text: ([address]) =>
-      `${address} answers without a token, with the names and the load of all VMs and hosts. The first token for a viewer closes it on all peers.`,
-    on: thisPeer,
-    next: () => ['godwit', 'token', 'create', '--role', 'viewer'],
-    does: () => 'create that token, which is then the password of the page',
-  }),
   'wrong-clock': row<string>({
     level: 'watch',
     of: ({ status }) => [describeClock(status.clockAheadMs) ?? ''].filter(Boolean),

@@ -29,6 +29,18 @@ const file = (text: string): string => {
 const read = (flags: Flags, env: Record<string, string> = {}, on: Partial<Machine> = {}) =>
   readConfig(flags, { HOME: '/home/ana', ...env }, { ...machine, ...on })
 
+test('only `off` opens the status endpoint, also in a file of release 0.3.0', async (t) => {
+  for (const [written, tokens] of [
+    ['auto', 'required'],
+    ['required', 'required'],
+    ['off', 'off'],
+    ['false', 'off'],
+  ]) {
+    const outcome = await read({ config: file(`http: { tokens: ${written} }`) })
+    t.like(outcome, { value: { config: { http: { tokens } } } }, written)
+  }
+})
+
 test('the defaults are valid', async (t) => {
   // An empty file of our own keeps a real /etc/godwit/config.yaml out of the test.
   const outcome = await read({ config: file('') })
@@ -61,7 +73,7 @@ test('the defaults are valid', async (t) => {
     operatorListen: ['/ip4/0.0.0.0/tcp/4713'],
     viewerGroup: '',
     viewerSocket: '/run/godwit/viewer.sock',
-    http: { listen: '127.0.0.1:4780', tokens: 'auto', hosts: [], certFile: '', keyFile: '' },
+    http: { listen: '127.0.0.1:4780', tokens: 'required', hosts: [], certFile: '', keyFile: '' },
     capacity: { cpus: 4, memoryMiB: 8_000, reservedMemoryMiB: 512, diskGiB: 100, pools: {} },
     store: { pool: 'default', quota: '90%', keyFiles: [], level: 3, mergeAfter: 32, mergeStep: 1024 },
     labels: {},

@@ -1,5 +1,4 @@
 import test from 'ava'
-import type { ProblemView } from '../../../../node/rpc/views.ts'
 import { type Access, accessWith } from '../../../../node/features/mesh/viewer-tokens.ts'
 import type { TokenRule } from '../../../../node/base/config/node-config.ts'
 import { emptyMesh, meshState } from '../../../../node/state/mesh.ts'
@@ -42,18 +41,16 @@ test('which requests the status endpoint answers', (t) => {
   for (const command of commands) t.true(applyMesh(closed, command).ok)
   applyMesh(closed, { kind: 'viewer-token-revoke', id: ulid(4) })
   const rows: [what: string, rule: TokenRule, state: typeof open, token: string | undefined, Access][] = [
-    ['a mesh without tokens', 'auto', open, undefined, 'allowed'],
-    ['a configuration that needs them', 'required', open, undefined, 'missing'],
-    ['a log that was not read yet', 'auto', bare, undefined, 'unknown'],
+    ['a mesh without tokens', 'required', open, undefined, 'missing'],
+    ['a log that was not read yet', 'required', bare, undefined, 'unknown'],
     ['a configuration that needs none', 'off', closed, undefined, 'allowed'],
-    ['no token', 'auto', closed, undefined, 'missing'],
-    ['a valid one', 'auto', closed, text(2), 'allowed'],
-    ['a valid one where they are required', 'required', closed, text(2), 'allowed'],
-    ['an expired one', 'auto', closed, text(3), 'invalid'],
-    ['a revoked one', 'auto', closed, text(4), 'invalid'],
-    ['an unknown one', 'auto', closed, text(5), 'invalid'],
-    ['the secret alone', 'auto', closed, text(2).slice(8), 'invalid'],
-    ['an empty one', 'auto', closed, '', 'invalid'],
+    ['no token', 'required', closed, undefined, 'missing'],
+    ['a valid one', 'required', closed, text(2), 'allowed'],
+    ['an expired one', 'required', closed, text(3), 'invalid'],
+    ['a revoked one', 'required', closed, text(4), 'invalid'],
+    ['an unknown one', 'required', closed, text(5), 'invalid'],
+    ['the secret alone', 'required', closed, text(2).slice(8), 'invalid'],
+    ['an empty one', 'required', closed, '', 'invalid'],
   ]
   for (const [what, rule, state, token, access] of rows)
     t.is(accessWith(token, rule, state, secrets, 2_000), access, what)
@@ -63,7 +60,7 @@ test('endpoints stay closed when the last token is revoked, also after a snapsho
   const state = emptyMesh()
   for (const command of [found, create(2), { kind: 'viewer-token-revoke', id: ulid(2) } as const])
     t.true(applyMesh(state, command).ok)
-  t.is(accessWith(undefined, 'auto', meshState.decode(meshState.encode(state)), secrets, 0), 'missing')
+  t.is(accessWith(undefined, 'required', meshState.decode(meshState.encode(state)), secrets, 0), 'missing')
 })
 
 test('a name belongs to one valid token, and ended ones make room', (t) => {
@@ -89,24 +86,12 @@ test('a member of an older version reads no such command, and a newer one does a
 
 test('a token made at one peer is listed at all, and revoked at another by its name', (t) => {
   const mesh = new Mesh()
-  const { http } = mesh.context('aa-1').config
-  const problems = (): string[] => mesh.value<ProblemView[]>('aa-1', 'problems', {}).map(({ kind }) => kind)
-  t.deepEqual(problems(), [])
-  for (const [url, tokens, kinds] of [
-    ['http://127.0.0.1:4780', 'auto', []],
-    ['http://192.0.2.7:4780', 'off', []],
-    ['http://192.0.2.7:4780', 'auto', ['open-endpoint']],
-  ] as const) {
-    Object.assign(http, { url, tokens })
-    t.deepEqual(problems(), kinds, `${url}, ${tokens}`)
-  }
   const made = mesh.value<{ token: string; name: string }>('aa-1', 'token.create-viewer', { name: 'grafana' })
   t.regex(made.token, /^gwview1\.[\w-]{43}$/)
   mesh.run(2_000)
-  t.deepEqual(problems(), [], 'the first token has closed it')
   const at = (host: string): Access => {
     const { agreement, ports } = mesh.context(host)
-    return accessWith(made.token, 'auto', agreement.mesh.state, ports.secrets, ports.clock.wallMs())
+    return accessWith(made.token, 'required', agreement.mesh.state, ports.secrets, ports.clock.wallMs())
   }
   for (const host of ['aa-1', 'aa-2', 'bb-1', 'bb-2']) t.is(at(host), 'allowed', host)
   t.like(mesh.value('bb-2', 'token.list', {}), [

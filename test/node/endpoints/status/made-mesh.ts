@@ -126,7 +126,6 @@ export function madeMesh(nowMs: number, trouble: Trouble = {}): MadeMesh {
     peers,
     ...reportWithCauses({ vms }),
     jobs,
-    isEndpointOpen: false,
   })
   return {
     status: { ...status, problems },

@@ -19,7 +19,6 @@ export function known(trouble: Trouble = {}, change: Partial<Known> = {}): Known
     peers,
     ...reportWithCauses({ vms }),
     jobs,
-    isEndpointOpen: false,
     ...change,
   }
 }
@@ -362,10 +361,6 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   ),
   'full-quota': status({ room: { ...known().status.room, usedBytes: 97, quotaBytes: 100 } }),
   'bad-certificate': status({ httpProblem: 'the certificate expired yesterday' }),
-  'open-endpoint': known(
-    {},
-    { isEndpointOpen: true, status: { ...known().status, http: 'http://192.0.2.7:4780' } },
-  ),
   'wrong-clock': status({ clockAheadMs: 180_000 }),
   'rival-groups': status({ groups: [{ ...group, rivals: '2-ab is a rival of 2-cd' }] }),
 }
