@@ -328,6 +328,17 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     next: (f) =>
       `godwit vm failover ${f.vm} --force, once you know that it does not; or --as NAME for a fork`,
   },
+  FAILOVER_NO_MAJORITY: {
+    retry: false,
+    exit: 4,
+    say: (f) =>
+      `${f.to === undefined ? `site ${f.site}` : 'the mesh'} has no majority, so nothing would stop ${f.vm} when its host returns`,
+    next: (f) =>
+      (f.to === undefined
+        ? `godwit raft health --group site/${f.site} shows what the site needs`
+        : `godwit site recover ${f.site} --to ${f.to} --force --recover-mesh, once you know that ${f.site} is lost`) +
+      `; or godwit vm failover ${f.vm} --as NAME for a copy`,
+  },
   VM_UNKNOWN: {
     retry: true,
     exit: 4,

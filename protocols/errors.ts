@@ -58,6 +58,7 @@ export type Failure =
   | { code: 'FAILOVER_DUE'; vm: string; standby: string; isRemote?: boolean }
   | { code: 'VM_WAITS'; vm: string; standby: string; isRemote?: boolean }
   | { code: 'FAILOVER_UNSAFE'; vm: string; host: string }
+  | { code: 'FAILOVER_NO_MAJORITY'; vm: string; site: string; to?: string }
   | { code: 'VM_UNKNOWN'; vm: string; sites: string[]; next: string }
   | { code: 'TWIN_RUNS'; vm: string; twin: string }
   | { code: 'SITE_ALIVE'; site: string; peer: string }

@@ -681,7 +681,7 @@ export const SITE_LEASE_DISARM_MS = 10_000
 /** The holder of the replica takes the VM over this long after it last confirmed a renewal, with the same margin for drift. */
 export const SITE_TAKE_MS = 40_000
 assert(SITE_TAKE_MS / 1.1 >= SITE_LEASE_MS / 0.9 + 1_000)
-/** A takeover that has not happened after this silence is reported, and an operator may fork the VM instead. */
+/** A takeover that has not happened after this silence is reported, and an operator may force the failover instead. */
 export const SITE_TAKE_OVERDUE_MS = 3 * SITE_TAKE_MS
 /** For how long the mesh's group must have had a leader before the holder takes a VM over. */
 export const SITE_TAKE_LED_MS = 10_000

@@ -2,8 +2,8 @@
  * The records for sites that name signers, whose signatures they demand on requests. The mesh's log has the signers'
  * keys, and a site's log has the hosts and VMs that the site lets in.
  */
-import { FLEETS, SITE_RIGHTS } from '../../protocols/features.ts'
-import { siteId } from '../../protocols/ids.ts'
+import { FLEETS, SAFE_DEFAULTS, SITE_RIGHTS } from '../../protocols/features.ts'
+import { siteId, type VmId, vmId } from '../../protocols/ids.ts'
 import { SIGNERS_MAX, SITE_VMS_MAX } from '../../protocols/limits.ts'
 import { boolean, dictionary, integer, list, optional, record, since, text } from '../../protocols/shape.ts'
 import { signerKey } from '../../protocols/signatures.ts'
@@ -23,8 +23,16 @@ export const formerSigners = since(
   optional(record({ keys: list(signerKey, SIGNERS_MAX), untilMs: wallMs })),
 )
 
-/** The record by which a signer of a lost site lets the site `to` recover its VMs. */
-export const givenUpFields = { to: siteId, untilMs: wallMs }
+/** The record by which a signer of a lost site lets the site `to` recover its VMs, or only the VM `vm`. */
+export const givenUpFields = { to: siteId, untilMs: wallMs, vm: since(SAFE_DEFAULTS, optional(vmId)) }
+
+/** Whether the record of a lost site lets the site `to` recover a VM at this time. */
+export function isGivenUp(
+  given: { readonly to: string; readonly untilMs: number; readonly vm?: VmId | undefined } | undefined,
+  { nowMs, to, vm }: { readonly vm: VmId; readonly to: string | undefined; readonly nowMs: number },
+): boolean {
+  return given !== undefined && given.to === to && nowMs <= given.untilMs && (given.vm ?? vm) === vm
+}
 
 export const invitationFields = {
   untilMs: wallMs,

@@ -4,9 +4,10 @@
  * records in its own log which VM may arrive. The arrival uses the invitation up (node/features/moves/host/invited.ts).
  */
 import type { Failure } from '../../protocols/errors.ts'
+import { SAFE_DEFAULTS } from '../../protocols/features.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { INVITATION_MS, PROPOSE_MS } from '../../protocols/limits.ts'
-import { ok } from '../../protocols/outcome.ts'
+import { ok, refuseIf } from '../../protocols/outcome.ts'
 import { digestOf } from '../../protocols/signatures.ts'
 import type { Routine } from '../base/routine.ts'
 import type { CallOf, Params } from '../rpc/operations.ts'
@@ -103,18 +104,22 @@ export function* permitMove(
 /**
  * Records in the mesh's log, for `site recover`, that the VMs of a lost site that demands signed requests may leave it.
  * This is the reverse of an invitation, which lets a VM arrive.
+ * @param vm The only VM that may leave, for `vm failover`.
  */
-export function* giveUpSite(context: Context, site: string): Routine {
-  if (namesSigners(context.agreement.mesh.state, site)) yield* proposeMesh(context, givingUp(context, site))
+export function* giveUpSite(context: Context, site: string, vm?: VmId): Routine {
+  if (!namesSigners(context.agreement.mesh.state, site)) return
+  if (vm !== undefined) refuseIf(context.agreement.mesh.lacks(SAFE_DEFAULTS))
+  yield* proposeMesh(context, givingUp(context, site, vm))
 }
 
 /** Demands the signature that `giveUpSite` needs, without writing to the mesh's log. */
 export const whyNotGivenUp = (context: Context, site: string): Failure | undefined =>
   context.border.refusesCommand(context.config.identity.peer, givingUp(context, site))
 
-const givingUp = ({ config, observation }: Context, site: string): MeshCommand => ({
+const givingUp = ({ config, observation }: Context, site: string, vm?: VmId): MeshCommand => ({
   kind: 'site-give-up',
   site,
   to: config.identity.site,
   untilMs: observation.time().nowMs + INVITATION_MS,
+  ...(vm && { vm }),
 })

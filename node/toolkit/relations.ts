@@ -8,6 +8,7 @@ import { OFFERS_MAX } from '../../protocols/limits.ts'
 import { fleetsOf } from '../state/mesh-fleets.ts'
 import { mayKeepPin } from '../state/mesh-pins.ts'
 import { homeOf } from '../state/mesh.ts'
+import { isGivenUp } from '../state/signers.ts'
 import { hasRole, isLimited, isTrusted } from '../state/site-rights.ts'
 import type { Context as OfPeer } from './context.ts'
 import { memory } from './feature.ts'
@@ -73,7 +74,7 @@ export function isRelated(context: Context, peer: PeerId, vm: VmId): boolean {
     home === site ||
     own.state.vms[vm]?.move?.to === site ||
     (move?.state === 'intended' && move.to === site && own.state.vms[vm] === undefined) ||
-    (givenUp?.to === site && context.observation.time().nowMs <= givenUp.untilMs)
+    isGivenUp(givenUp, { vm, to: site, nowMs: context.observation.time().nowMs })
   )
 }
 

@@ -227,6 +227,7 @@ export const ON_A_VM: readonly Row[] = [
 /** The commands for a VM whose host has been unreachable for a while. */
 export const ON_A_LOST_VM: readonly Row[] = [
   [5, (d) => `vm failover ${d.vm.address} --force --yes ${maybe(d, '--early', 0.5)}`],
+  [1.5, (d) => hasRoom(d) && `vm failover ${d.vm.address} --as ${d.dice.pick(NAMES)} --yes`],
   [1, (d) => `vm failover --host ${d.vm.host.terms.name} --force --yes`],
   [2, (d) => `vm delete ${d.vm.address} ${maybe(d, '--force', 0.7)} --yes`],
   [2, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],

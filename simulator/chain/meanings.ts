@@ -160,7 +160,8 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
   'backup prune': ({ rest }) => ({ about: rest.slice(1), destroys: /^backups/ }),
   'vm failover': ({ flag, rest }) => ({
     about: rest.length > 0 ? rest : lastSeenOn(flag('host')),
-    touches: new RegExp(`^host|${HARDWARE.source}`),
+    // A VM that leaves its silent site gets another name if its own is taken there.
+    touches: new RegExp(`^host|^name|${HARDWARE.source}`),
     goesBack: true,
     forces: true,
   }),

@@ -32,7 +32,7 @@ const REFUSALS = new Set([2, 3, 8])
  * unknown outcome has the same status.
  */
 const REFUSING_CODES =
-  /^(HOST_ALIVE|HOST_SILENT|SITE_ALIVE|SITE_JUST_SILENT|TWIN_RUNS|VM_UNKNOWN|VOLUME_REFUSED|VOLUME_STRANDED|NAME_TAKEN)$/
+  /^(FAILOVER_NO_MAJORITY|HOST_ALIVE|HOST_SILENT|SITE_ALIVE|SITE_JUST_SILENT|TWIN_RUNS|VM_UNKNOWN|VOLUME_REFUSED|VOLUME_STRANDED|NAME_TAKEN)$/
 
 /** The time from the commit of an automatic takeover until the new site's log has the VM. */
 const TAKEOVER_MS = 10_000

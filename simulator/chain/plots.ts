@@ -220,7 +220,8 @@ const UPSETS: Readonly<Record<string, Upset>> = {
       const { host, site } = vm()
       strike(host, dice.pick(['blackout', 'line-down']), OUTAGE_MS + 5_000)
       await wait(OUTAGE_MS)
-      if (dice.chance(0.4)) await type(`vm failover ${name} --yes`)
+      if (dice.chance(0.4))
+        await type(`vm failover ${name} ${dice.pick(['--force', `--as ${name}-fork`])} --yes`)
       // An operator behind the cut believes that the office is lost.
       if (shops.up(site).includes(host))
         await type(`site recover ${OFFICE} --to ${site} --force --recover-mesh --yes`, host)

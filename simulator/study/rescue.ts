@@ -152,7 +152,7 @@ export class Rescue {
     const { cluster, forced } = this.#scene
     const again = (): void => this.#later(() => this.#failOver(each, at))
     cluster.ask<FailoverPlan>(at, 'vm.failover.plan', { name: each.id }, (plan) => {
-      if (!plan.ok && (plan.failure.code === 'NO_POINT' || plan.failure.code === 'NO_HOST'))
+      if (!plan.ok && ['NO_POINT', 'NO_HOST', 'FAILOVER_NO_MAJORITY'].includes(plan.failure.code))
         return void (each.why = describeFailure(plan.failure))
       if (!plan.ok || this.#isOver) return again()
       if (plan.value.mode === 'fork') return void (each.why = `${plan.value.why}, so only a fork could start`)

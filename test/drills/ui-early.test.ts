@@ -34,7 +34,8 @@ test('a VM fails over early, and its pages say what it lacks until it is complet
   await ui.find('hill/till')
   await ui.press('main', 'Fail over')
   await ui.press('dialog', 'Early')
-  t.regex(await ui.submit({ to: 'crane' }, /Bring till back on/), /^godwit vm failover hill\/till .*--early/)
+  const typed = await ui.submit({ to: 'crane', as: 'till' }, /Bring till back on/)
+  t.regex(typed, /^godwit vm failover hill\/till .*--early/)
   await ui.press('main', 'Open its fork at cove')
   await ui.shows(
     'main',

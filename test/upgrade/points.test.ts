@@ -51,9 +51,11 @@ for (const release of [FIRST, SECOND])
 
     await mesh.kill(mast)
     await killGuests(mast)
-    const isPlanned = async (): Promise<boolean> => (await run('vm failover web --dry-run')).code === 0
+    const isPlanned = async (): Promise<boolean> =>
+      (await run('vm failover web --as web --dry-run')).code === 0
     await until('its host to be lost', isPlanned, STEP_MS)
-    const fork = itemOf<{ result: { id: string } }>(must(await run('vm failover web'))).result.id
+    const fork = itemOf<{ result: { id: string } }>(must(await run('vm failover web --as web --yes'))).result
+      .id
     await counted(crane, fork, 1)
     t.true((printed(crane, fork).find(({ kind }) => kind === 'boot')?.count ?? -1) >= left)
   })

@@ -286,6 +286,7 @@ export const RULES: readonly Rule[] = [
   reading(['peer.votes', 'peer.lives', 'site.offer', 'failover.place', 'point.meet'], [mesh.thisSite]),
   reading(['network.overlaps', 'network.users', 'network.applied', 'network.entrance'], [mesh.thisSite]),
   reading(['queue.seen'], [mesh.site]),
+  reading(['recovery.place'], [mesh.wholeMesh]),
   reading(['recovery.remains'], [mesh.wholeMesh], { free: relation.givenUp }),
   reading(['image.find'], [image.catalog], (_, found) =>
     found.filter(({ project }) => project === undefined),

@@ -10,10 +10,10 @@ import { OWNED_FACTS } from '../../../protocols/features.ts'
 import { MESH, type MeshCommand } from '../../state/mesh-machine.ts'
 import { homeOf, type MeshState, peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { isUnheard } from '../../state/recovery.ts'
-import { namesSigners, signersOf } from '../../state/signers.ts'
+import { isGivenUp, namesSigners, signersOf } from '../../state/signers.ts'
 import { isLimited } from '../../state/site-rights.ts'
 import { findHosts, findTarget, meansPeer } from '../../toolkit/lookup.ts'
-import type { Covers, Typed } from './requests.ts'
+import { type Covers, meansVm, type Typed } from './requests.ts'
 import type { Context } from '../../features/context.ts'
 
 type Row<Command> = {
@@ -62,15 +62,25 @@ export const GUARDED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & 
   },
   'site-give-up': {
     site: (_, { site }) => site,
-    covers: (context, { site, to }, { method, params }) =>
-      (method === 'site.recover.mesh' || (method === 'site.recover' && params.force && !params.drill)) &&
-      meansSite(context, params.name, site) &&
-      (params.to === 'auto' || meansSite(context, params.to, to)),
+    covers(context, { site, to, vm }, { method, params }) {
+      if (method === 'vm.failover')
+        return (
+          vm !== undefined &&
+          params.force &&
+          params.as === undefined &&
+          meansVm(context, params.name, vm) &&
+          (params.to === undefined || meansSite(context, params.to, to))
+        )
+      return (
+        (method === 'site.recover.mesh' || (method === 'site.recover' && params.force && !params.drill)) &&
+        meansSite(context, params.name, site) &&
+        (params.to === 'auto' || meansSite(context, params.to, to))
+      )
+    },
   },
   'vm-recover': {
-    site({ sites }, { from, to }, wallMs) {
-      const { givenUp } = sites[from] ?? {}
-      return givenUp?.to === to && wallMs <= givenUp.untilMs ? undefined : from
+    site({ sites }, { from, to, vm }, nowMs) {
+      return isGivenUp(sites[from]?.givenUp, { vm, to, nowMs }) ? undefined : from
     },
   },
   'present-grant': {

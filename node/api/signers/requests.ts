@@ -146,7 +146,7 @@ const isSame = (one: unknown, other: unknown): boolean => digestOf([one]) === di
  * Returns whether the typed name refers to the VM with this id. `told` is the VM's name from the request, which is used
  * if this site does not know the VM.
  */
-function meansVm(context: Context, typed: string, id: VmId, told?: string): boolean {
+export function meansVm(context: Context, typed: string, id: VmId, told?: string): boolean {
   const { agreement, config, points } = context
   if (!VM_ID.test(id)) return false
   // The name is resolved among all VMs, because one VM's name can also be a part of another VM's id.

@@ -1,4 +1,5 @@
 /** `vm failover`: reports which data will be lost, and then recovers the VMs of a lost host. */
+import { RULES } from '../../../protocols/error-rules.ts'
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { listed } from '../../base/text.ts'
 import { stopOrder } from '../../reconcile/stop-order.ts'
@@ -20,8 +21,9 @@ export const FAILOVER_COMMAND: Command = {
   name: 'vm failover',
   summary: 'Bring back VMs of a lost host, from their synchronous copies or recovery points',
   about:
-    'It says first how much is lost. If its site has a majority, or had two hosts, another host there takes the VM over, which needs --force. ' +
-    'Otherwise a fork starts where the point is: a new VM with the same name, NICs and data.',
+    'It says first how much is lost. Another host of its site takes the VM over, which needs --force. If the whole site is silent, the site ' +
+    "that has the point takes the VM over, which also needs the mesh's majority. When the old host returns, it stops its guest and keeps " +
+    'the disks. Only --as makes a fork: a new VM with the same NICs and data.',
   arguments: [VMS],
   options: [
     {
@@ -47,7 +49,7 @@ export const FAILOVER_COMMAND: Command = {
   destroys: { what: 'with --force, what the VM has written since its newest copy' },
   examples: [
     ['vm failover web --dry-run', 'how much would be lost'],
-    ['vm failover web --force', 'on another host of its site, after a question'],
+    ['vm failover web --force', 'on another host, after a question'],
     ['vm failover web --force --early', 'start it before its disks have arrived from another site'],
     ['vm failover --host heron --force', 'all VMs of heron'],
   ],
@@ -114,8 +116,10 @@ function explain(session: Session, plans: readonly FailoverPlan[]): void {
 }
 
 async function isAgreed(session: Session, plans: readonly FailoverPlan[]): Promise<boolean> {
-  // The peer refuses a takeover without --force, so the confirmation prompt leaves such VMs out.
-  const done = plans.filter(({ mode }) => mode === 'fork' || session.has('force'))
+  // The peer refuses a takeover without --force or without a majority, so the confirmation prompt leaves such VMs out.
+  const done = plans.filter(
+    ({ lacksMajority, mode }) => mode === 'fork' || (session.has('force') && lacksMajority !== true),
+  )
   if (session.has('dryRun') || done.length === 0) return true
   const hosts = [...new Set(done.map(({ to }) => to))]
   const question = `Bring ${listed(done.map(({ as }) => as))} back on ${listed(hosts)}?`
@@ -127,7 +131,7 @@ async function isAgreed(session: Session, plans: readonly FailoverPlan[]): Promi
 async function bringBack(session: Session, name: string, plan: FailoverPlan): Promise<number> {
   if (session.has('dryRun')) {
     await session.showItem('failover', plan)
-    return 0
+    return plan.lacksMajority === true ? RULES.FAILOVER_NO_MAJORITY.exit : 0
   }
   const agreedOn = { point: plan.point.id, to: plan.toId, ...(plan.mode === 'fork' && { as: plan.as }) }
   return runJob(session, 'vm.failover', {
@@ -139,8 +143,12 @@ async function bringBack(session: Session, name: string, plan: FailoverPlan): Pr
 }
 
 function explained({
+  as,
+  caveat,
   host,
   isCopy,
+  lacksMajority,
+  leavesSite,
   lostMs,
   missing,
   mode,
@@ -149,6 +157,7 @@ function explained({
   recoversAt,
   silentSince,
   site,
+  to,
   why,
 }: FailoverPlan): string[] {
   const old = host || 'its host'
@@ -165,8 +174,17 @@ function explained({
       ? `${name} comes back from its synchronous copy of ${localTime(point.at)}; whatever it wrote later is lost, and only ${old} knows how much that is${heard}`
       : `${name} comes back as it was at ${localTime(point.at)}; what it wrote later is lost: ${humanDuration(lostMs)}, ${until}`,
     ...(missing.length > 0 ? [`a newer point may be on ${listed(missing)}, which did not answer`] : []),
+    ...(leavesSite === undefined
+      ? []
+      : [
+          `site ${site} does not answer, so ${name} moves to the site of ${to}${as === name ? '' : `, as ${as}`}`,
+        ]),
+    ...(lacksMajority === true
+      ? ['the mesh has no majority, so only site recover --recover-mesh, or --as for a copy, can do that']
+      : []),
+    ...(caveat ? [`${name}: ${caveat}`] : []),
     mode === 'takeover'
       ? `if ${old} is only cut off, ${name} runs twice until it is back; then it ends its guest, and keeps the disks`
-      : `it is a fork with a new id, because ${why}; if ${site}/${name} comes back, both run with the same addresses until you delete one`,
+      : `it is a fork with a new id, because ${why}; if ${site}/${name} still runs, both run with the same addresses until you stop one`,
   ]
 }

@@ -6,7 +6,9 @@
  *   is silent  arms the VM, and has a leader   refused: its standby takes it
  *   is lost    can be written                  takeover: the same id under a new epoch, on another host of the site. Needs `--force`
  *   is lost    lacks only that host's vote     the same, after a new generation of that log (failover-site.ts)
- *   is lost    cannot, or lacks the VM         fork: a new VM, at a holder of the point. Also with `--as`
+ *   is lost    has no peer that answers        takeover by a host of another site, in the mesh's log (lost-site/single-vm.ts)
+ *   is lost    cannot be written otherwise     refused: nothing could end the old guest when its host returns
+ *   is lost    lacks the VM, or was removed    fork: a new VM, at a holder of the point. Also with `--as`
  *
  * Every kind of failover is refused while a twin of the VM runs, such as an earlier fork.
  */
@@ -25,6 +27,7 @@ import { armedIn } from '../../state/site-leases.ts'
 import { isBySite } from '../../state/ties.ts'
 import { otherName } from '../../state/volumes.ts'
 import { ask } from '../../toolkit/ask.ts'
+import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import {
   connectedOf,
   findTarget,
@@ -159,8 +162,10 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
   const survivor = staysHome ? survivorOf(context, siteId, homes, vm?.host) : undefined
   const home = survivor ? { ...survivor, isWritable: true } : homes[0]
   const site = context.agreement.mesh.state.sites[siteId]?.name ?? siteId
-  const why = whyFork(home, site, order)
+  const why = whyFork(context, home, siteId, order)
   const source = must(chooseSource(catalog, why === '' ? homes : [], order, vm?.armedAt))
+  if (why === '' && home?.isWritable === false)
+    refuse({ code: 'FAILOVER_NO_MAJORITY', vm: `${site}/${name}`, site })
   const host = vm ? uniqueNameOf(context, vm.host) : ''
   // If the whole site is silent, the loss is counted as `site recover` counts it.
   const unheardMs = homes.length === 0 ? silenceOfSite(context, siteId) : silentMs
@@ -171,7 +176,8 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
   const toId =
     home !== undefined && why === ''
       ? yield* placeTakeover(context, home, source, target)
-      : placeFork(context, source, target, closedSite)
+      : placeElsewhere(context, source, target, closedSite)
+  const isRecovery = home === undefined && why === ''
   return {
     name,
     site,
@@ -195,6 +201,7 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
       source.bytes,
     ),
     missing: catalog.missing.filter((peer) => peer !== host),
+    ...(isRecovery && (yield* placeRecovery(context, toId, siteId, source, target))),
   }
 }
 
@@ -229,7 +236,7 @@ function whyNotYet(
     : { code: 'HOST_SILENT', vm: name, host: hostName, afterMs: silentMs, retryAfterMs }
 }
 
-/** Refuses the fork of a VM whose whole site is silent, while the holder of its replica is about to take it over. */
+/** Refuses the failover of a VM whose whole site is silent, while the holder of its replica is about to take it over. */
 function whyHolderTakes(context: Context, vm: VmId, name: string): Failure | undefined {
   const { mesh } = context.agreement
   const holder = armedIn(mesh.state, vm)?.holder
@@ -297,10 +304,10 @@ function asListed(context: Context, vm: VmId): Home['vm'] {
 }
 
 /** Returns why the failover must create a new VM (a fork), or an empty string if the VM can keep its id (a takeover). */
-function whyFork(home: Home | undefined, site: string, { as }: Order): string {
-  if (home === undefined) return `site ${site} does not answer`
-  if (!home.isWritable) return `site ${site} has no majority`
-  if (home.vm === undefined) return `site ${site} no longer has the VM`
+function whyFork({ agreement }: Context, home: Home | undefined, siteId: string, { as }: Order): string {
+  const site = agreement.mesh.state.sites[siteId]?.name
+  if (site === undefined) return 'its site was removed'
+  if (home?.isWritable && home.vm === undefined) return `site ${site} no longer has the VM`
   return as === undefined ? '' : '--as asks for one'
 }
 
@@ -312,7 +319,7 @@ function* placeTakeover(
 ): Routine<PeerId> {
   if (target !== undefined && target.site !== context.agreement.mesh.state.peers[home.peer]?.site) {
     const next = `godwit vm failover ${found.name} --force, and then a move; or a fork, with --as NAME`
-    refuse({ code: 'USAGE', why: 'only a host of its own site takes a VM over', next })
+    refuse({ code: 'USAGE', why: 'while its site answers, only a host of that site takes a VM over', next })
   }
   const holders = found.holders.map(({ peer }) => peer)
   const { copyOf, name } = found
@@ -328,12 +335,25 @@ function* placeTakeover(
   return host
 }
 
+/** Asks `peer` under which name, and on which host, its site would take a VM from the silent site `from`. */
+function* placeRecovery(
+  context: Context,
+  peer: PeerId,
+  from: string,
+  { id: point, vm: name }: Found,
+  target: Target | undefined,
+): Routine<Partial<FailoverPlan>> {
+  const params = { name, from, point, only: target?.host === peer ? peer : undefined }
+  const { host, ...placed } = yield* ask(context, peer, 'recovery.place', params, { timeoutMs: SETTLE_MS })
+  return { ...placed, to: uniqueNameOf(context, host), toId: host, leavesSite: from }
+}
+
 /**
- * Chooses the peer that makes a fork (a new VM that replaces a lost one): the requested host, else a peer that has the
- * recovery point, else this peer.
+ * Chooses the peer that makes a fork (a new VM that replaces a lost one), or whose site takes the VM from a silent site:
+ * the requested host, else a peer that has the recovery point, else this peer.
  * @param closed A site that cannot create a VM.
  */
-function placeFork(
+function placeElsewhere(
   context: Context,
   { holders }: Found,
   target: Target | undefined,

@@ -87,7 +87,7 @@ export function recoverWithout(context: Context, log: AnyGroup, lost: string): v
 
 /**
  * Returns whether the site's log has a working leader. It waits for an election or a handover while enough voters
- * answer, because a negative answer makes the failover create a new VM (a fork).
+ * answer, because a negative answer refuses the failover.
  */
 function* readsLog(context: Context): Routine<boolean> {
   const { agreement, ports } = context

@@ -4,9 +4,11 @@
  *
  *   takeover   download the point ─▶ commit `vm-failover` ─▶ this host makes the disks, and starts the guest (node/reconcile/plan.ts)
  *   standby    the standby takes the VM by force, from its standby copy (node/features/failover/pairing/standby.ts)
+ *   recovery   another site takes the VM from its silent site, as in `site recover` (lost-site/single-vm.ts)
  *   fork       download the point ─▶ create a VM from it (node/features/points/copy.ts)
  *
- * Invariant: the old grant ends only by an entry in the log of its site. Nothing on the lost host is deleted.
+ * Invariant: the old grant ends only by an entry in the log of its site or of the mesh. Nothing on the lost host is
+ * deleted.
  */
 import { PAIRS, POINTS } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -38,14 +40,16 @@ import {
 import { originOf, proposePoint } from '../points/restore.ts'
 import { isLostAtHost } from '../vms/list.ts'
 import { hostAnswers, planFailover } from './failover-plan.ts'
+import { recoverSingleVm } from './lost-site/single-vm.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const FAILOVER = {
   *'vm.failover'(context, { params }) {
     refuseIf(whyNotEarly(context, params.early))
     const plan = yield* planFailover(context, params)
-    const { as, host, mode, name, point, recoversAt, site, start, toId } = plan
-    if (mode === 'takeover' && !params.force) refuse({ code: 'FAILOVER_UNSAFE', vm: `${site}/${name}`, host })
+    const { as, host, leavesSite, mode, name, point, recoversAt, site, start, toId } = plan
+    if (mode === 'takeover' && !params.force)
+      refuse({ code: 'FAILOVER_UNSAFE', vm: `${site}/${name}`, host: host || 'its host' })
     if (recoversAt !== undefined)
       yield* ask(context, recoversAt, 'failover.recover', { name: point.vm }, { timeoutMs: SETTLE_MS })
     const order = {
@@ -54,13 +58,15 @@ export const FAILOVER = {
       start,
       early: params.early,
       ...(mode === 'fork' && { fork: as }),
+      ...(leavesSite && { from: leavesSite }),
     }
     return yield* ask(context, toId, 'failover.run', order, { timeoutMs: SETTLE_MS })
   },
 
   *'failover.run'(context, { params }) {
-    const { early, fork, name: id, start } = params
+    const { early, fork, from, name: id, start } = params
     refuseIf(context.agreement.site.lacks(POINTS) ?? whyNotEarly(context, early))
+    if (from !== undefined) return yield* recoverSingleVm(context, params, from)
     if (fork) refuseIf(whyNotNamed(context, fork))
     const copy = context.pairs.copies.of(id)
     if (copy?.id === params.point && fork === undefined)

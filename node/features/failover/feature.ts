@@ -10,6 +10,7 @@ import { FAILOVER_PLAN } from './failover-plan.ts'
 import { FAILOVER } from './failover.ts'
 import { SITE_RECOVERY } from './lost-site/recover.ts'
 import { REMAINS } from './lost-site/remains.ts'
+import { SINGLE_VM } from './lost-site/single-vm.ts'
 import { SPARES } from './spares/replacement.ts'
 import { SPARE_SITE_LOG } from './spares/site-log.ts'
 import { SPARE_TOKENS } from './spares/token.ts'
@@ -20,6 +21,7 @@ export const FEATURE = {
   handlers: {
     ...SITE_RECOVERY,
     ...REMAINS,
+    ...SINGLE_VM,
     ...FAILOVER_PLAN,
     ...FAILOVER,
     ...STANDBY,

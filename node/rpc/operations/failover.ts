@@ -27,6 +27,12 @@ const planView = z.object({
     .string()
     .optional()
     .describe("id of the peer that first starts a new generation of the site's group"),
+  leavesSite: z
+    .string()
+    .optional()
+    .describe("id of the VM's site, if that is silent and another site takes the VM over"),
+  caveat: z.string().optional().describe('what the VM lacks at that other site'),
+  lacksMajority: z.boolean().optional().describe('the mesh has no majority, so that takeover is refused'),
   dependsOn: z.array(z.string()).optional(),
   silentSince: z.string().nullable().describe('when its host was last heard'),
   lostMs: z.number().describe('from the point until then, or else until now'),
@@ -110,13 +116,15 @@ export const FAILOVER_QUESTIONS = {
   },
   /**
    * Runs the failover on the peer that gets the VM. `point` is the id of a recovery point or of the synchronous copy.
-   * If the failover replaces the VM with a new one (a fork), `fork` is the new VM's name.
+   * If the failover replaces the VM with a new one (a fork), `fork` is the new VM's name. If the peer takes the VM
+   * from a silent site, `from` is the id of that site.
    */
   'failover.run': {
     params: z.strictObject({
       name: vm,
       point: z.ulid(),
       fork: z.string().max(256).optional(),
+      from: z.string().max(64).optional(),
       start: z.boolean(),
       early,
     }),

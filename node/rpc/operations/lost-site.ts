@@ -129,6 +129,21 @@ export const LOST_SITE_QUESTIONS = {
     askers: 'mesh',
     changes: true,
   },
+  /**
+   * Asks a peer how its site would take one VM of the lost site `from`, for `vm failover`. `only` restricts the choice to
+   * one host.
+   */
+  'recovery.place': {
+    params: z.strictObject({ name: vm, from: site, point: z.ulid(), only: z.string().max(64).optional() }),
+    answer: z.object({
+      as: z.string().max(256),
+      host: z.string().max(64),
+      start: z.boolean(),
+      caveat: z.string().max(4_096),
+      lacksMajority: z.boolean(),
+    }),
+    askers: 'mesh',
+  },
   /** Asks a host to take over one VM of the lost site `from`. */
   'recovery.take': {
     params: z.strictObject({

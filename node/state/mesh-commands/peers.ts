@@ -194,15 +194,15 @@ export const PEERS = {
     },
   }),
 
-  /** Gives up a lost site that demands signed requests, so that `vm-recover` may take its VMs until `untilMs`. */
+  /** Gives up a lost site that demands signed requests, so that `vm-recover` may take its VMs, or only `vm`, until `untilMs`. */
   'site-give-up': meshRow({ site: siteId, ...givenUpFields })({
     level: FLEETS,
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, { site: id, to, untilMs }) {
+    apply(state, { site: id, to, untilMs, vm }) {
       const site = state.sites[id]
       if (site === undefined) return failed({ code: 'NOT_FOUND', what: 'site', name: id })
-      state.sites = including(state.sites, { ...site, givenUp: { to, untilMs } })
+      state.sites = including(state.sites, { ...site, givenUp: { to, untilMs, ...(vm && { vm }) } })
       return ok(undefined)
     },
   }),

@@ -23,7 +23,9 @@ export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
       flag('runs barred', `${host.terms.site}/${spec.name}`, `on ${host.terms.name}`)
   for (const identityOf of [({ vm }: Guest): string => vm, machineOf])
     for (const twins of Map.groupBy(guests, identityOf).values()) {
-      if (twins.length < 2 || twins.filter((guest) => !isGivenUp(orders, guest)).length < 2) continue
+      if (twins.length < 2) continue
+      const isExcused = (guest: Guest): boolean => isGivenUp(orders, guest, isReplaced(shops, guest, twins))
+      if (twins.filter((guest) => !isExcused(guest)).length < 2) continue
       const where = twins.map(({ host, spec }) => `${spec.name} on ${host.terms.name}`)
       flag('runs twice', `${twins[0]?.host.terms.site}/${twins[0]?.spec.name}`, where.join(' and '))
     }
@@ -32,10 +34,20 @@ export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
 const machineOf = ({ spec: { nics }, vm }: Guest): string =>
   nics.length === 0 ? vm : (nics[0]?.mac ?? macOf(vm, 0))
 
-/** Whether an operator has given up the VM at this site, or has moved it here from a site at which it was given up. */
-function isGivenUp(orders: Orders, { host, vm }: Guest): boolean {
+/** Whether a guest's VM has been taken from its host, which therefore ends the guest once it learns of that. */
+const isReplaced = (shops: Shops, guest: Guest, twins: readonly Guest[]): boolean =>
+  shops.vms().get(guest.vm)?.host !== guest.host ||
+  twins.some((other) => other !== guest && other.vm === guest.vm)
+
+/**
+ * Whether an operator has given up the VM at this site, or has moved it here from a site at which it was given up. A
+ * failover without `--as` gives up only a guest that it has replaced.
+ */
+function isGivenUp(orders: Orders, { host, vm }: Guest, isTaken: boolean): boolean {
   const about = orders.about(vm)
-  const givenUpAt = about.filter(({ forces }) => forces).map(({ vms }) => vms.get(vm)?.site)
+  const givesUp = ({ command, flag, forces }: Order): boolean =>
+    forces === true && (isTaken || command !== 'vm failover' || flag('as') !== undefined)
+  const givenUpAt = about.filter(givesUp).map(({ vms }) => vms.get(vm)?.site)
   const isMoved = ({ command, text, vms }: Order): boolean =>
     givenUpAt.includes(vms.get(vm)?.site) &&
     (MOVES.has(command) || text.includes(`site return ${host.terms.site}`))

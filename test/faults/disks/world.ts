@@ -31,6 +31,7 @@ const PASSING = new Set([
   'HOST_ALIVE',
   'HOST_SILENT',
   'FAILOVER_DUE',
+  'FAILOVER_NO_MAJORITY',
   'VM_UNKNOWN',
   'VM_WAITS',
   'SITE_ALIVE',

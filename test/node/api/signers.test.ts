@@ -272,6 +272,24 @@ long('replicas go on, and only a signer declares the site lost', async (t) => {
   mesh.arrives(name, 'cc-1')
 })
 
+long('a signed failover takes only its own VM from a lost site', async (t) => {
+  const mesh = sitesOf(3, 1, 1)
+  const [web = '', db = ''] = ['web', 'db'].map((name) => mesh.running(name, 'bb-1'))
+  mesh.close('bb').close('cc')
+  for (const name of [web, db])
+    must(mesh.plain('bb-1', 'vm.set', { name, changes: { protect: { replicas: ['cc'], rpo: '15s' } } }))
+  mesh.run(60_000)
+  mesh.host('bb-1').cutPower()
+  mesh.run(90_000)
+  t.is(await mesh.type('cc-1', 'vm.failover', { name: web, force: true }), 'unsigned')
+  t.is(await mesh.both('aa-2', 'vm.failover', { name: web, force: true }), SIGNED)
+  mesh.arrives(web, 'cc-1')
+  const { state } = mesh.context('cc-1').agreement.mesh
+  const recovery = { ...state.moves[web], kind: 'vm-recover', m: ULID, vm: db } as MeshCommand
+  const { peer } = mesh.context('cc-1').config.identity
+  t.like(mesh.context('cc-1').border.refusesCommand(peer, recovery), { code: 'SIGNATURE_NEEDED' })
+})
+
 long("entries of the mesh's log bring in neither a VM, a wish nor a host", async (t) => {
   const mesh = sitesOf(2, 3)
   const web = mesh.running('web', 'aa-1')

@@ -4,7 +4,7 @@
  * whatever would keep a VM from coming back.
  */
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
-import type { PeerId } from '../../../../protocols/ids.ts'
+import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
 import { compare } from '../../../base/collections.ts'
@@ -45,6 +45,8 @@ export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
   readonly site: { readonly id: string; readonly name: string }
   /** The only host that may get the recovered VMs, if the operator has named a host. */
   readonly host: PeerId | undefined
+  /** The only VM to recover, with the id of its recovery point. */
+  readonly single?: { readonly vm: VmId; readonly point: string }
 }
 /** A VM that can be recovered, with its recovery point and its new spec. */
 export type Step = {
@@ -53,8 +55,16 @@ export type Step = {
   readonly point: Point
   readonly found: Found
   readonly spec: string
+  /** Why no host can take the VM. */
+  readonly refusal?: Failure
 }
-export type Plan = { readonly view: RecoveryPlan; readonly steps: readonly Step[]; readonly first?: Failure }
+export type Plan = {
+  readonly view: RecoveryPlan
+  readonly steps: readonly Step[]
+  readonly first?: Failure
+  /** Why the first VM without a step cannot come back. */
+  readonly refusal?: Failure | undefined
+}
 
 type Replica = {
   readonly point: Point
@@ -77,11 +87,20 @@ export function* planRecovery(context: Context, order: Order): Routine<Plan> {
     remains.answers === '' && remains.silentMs !== undefined
       ? context.ports.clock.wallMs() - remains.silentMs
       : undefined
-  const vms = remains.vms.filter(({ isGone }) => !isGone).toSorted((a, b) => compare(a.name, b.name))
+  const vms = order.single
+    ? [yield* namedVm(context, remains, order.single.vm)]
+    : remains.vms.filter(({ isGone }) => !isGone).toSorted((a, b) => compare(a.name, b.name))
   const replicas = yield* parallel(vms, (vm) => attempt(findReplica(context, order, vm)), SEARCHES_AT_ONCE)
   const found = vms.map((vm, at) => ({ vm, replica: replicas[at] as Outcome<Replica> }))
   const hosts = reachableHosts(context, yield* learnAbilities(context))
   return yield* planOf(context, order, { remains, heardMs, found, hosts })
+}
+
+/** Describes a VM that an operator has named. It may come back from any kind of point, and even if its site has deleted it. */
+function* namedVm(context: Context, { vms }: Remains, id: VmId): Routine<KnownVm> {
+  const known = vms.find((vm) => vm.id === id)
+  const { name } = known ?? (yield* findPoints(context, id, false))
+  return { id, name, start: known?.start ?? true, hasReplica: true, isGone: false }
 }
 
 export function whyNotLost(
@@ -95,7 +114,7 @@ export function whyNotLost(
   return isLost ? undefined : { code: 'SITE_JUST_SILENT', site, retryAfterMs: DOUBT_MS }
 }
 
-function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Routine<Replica> {
+function* findReplica(context: Context, { drill, single, site }: Order, vm: KnownVm): Routine<Replica> {
   if (!vm.hasReplica) refuse({ code: 'NO_POINT', vm: vm.name, which: 'in a replica at another site' })
   const catalog = yield* findPoints(context, vm.id, false)
   // Recovery points on the lost site's own hosts are ignored. Those hosts answer during a drill, but would be gone in a
@@ -105,7 +124,7 @@ function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Ro
   const points = catalog.points
     .map((point) => ({ ...point, holders: point.holders.filter(isElsewhere) }))
     .filter(({ holders }) => holders.length > 0)
-  const newest = must(choose({ ...catalog, points }, {}))
+  const newest = must(choose({ ...catalog, points }, { point: single?.point }))
   if (vm.isAmbiguous) {
     const why = `several VMs were named ${vm.name}, and a wrong clock hides which was the last; to start a copy of this one: godwit vm restore ${vm.id} --point ${newest.id} --as ${vm.name}`
     refuse({ code: 'USAGE', why })
@@ -216,6 +235,7 @@ function* placeAll(
       const causes = placed.failure.code === 'NO_HOST' ? placed.failure.causes : []
       return {
         vm: { ...vm, state: 'impossible', why: describeFailure(placed.failure), causes },
+        refusal: placed.failure,
         point,
         found,
         spec,
@@ -278,7 +298,11 @@ function* planOf(
     vms,
     missing: [...remains.missing],
   }
-  return { view, steps: planned.filter(({ vm }) => vm.state === 'ready'), ...(first && { first }) }
+  const [refusal] = [
+    ...planned.flatMap((step) => step.refusal ?? []),
+    ...found.flatMap(({ replica }) => (replica.ok ? [] : replica.failure)),
+  ]
+  return { view, steps: planned.filter(({ vm }) => vm.state === 'ready'), refusal, ...(first && { first }) }
 }
 
 /**

@@ -100,20 +100,23 @@ export const SITE_RECOVERY = {
     return { generation: recoverMeshHere(context, site) }
   },
 
-  *'recovery.take'(context, { params }) {
-    const found = yield* findPoint(context, params.name, params)
-    return yield* startJob(context, { kind: 'failover', subject: specOf(params).name }, function* (job) {
-      const point = yield* fetchForStart(context, job, found, params.early)
-      if (context.border.isClosed) yield* invite(context, point.vm)
-      // Checks that the VM does not already run, because another command may have brought it back since the site's
-      // recovery was planned.
-      yield* claimMachine(context, job, { id: params.name, name: point.name })
-      // The recovery is refused if the lost site has come back during the download.
-      refuseIf(whyBack(context, params.from))
-      return yield* takeVm(context, job, point, params)
-    })
-  },
+  'recovery.take': (context, { params }) => startTake(context, params),
 } satisfies Handlers
+
+/** Starts the job by which this host takes one VM of a lost site. */
+export function* startTake(context: Context, params: Params<'recovery.take'>): Routine<{ job: string }> {
+  const found = yield* findPoint(context, params.name, params)
+  return yield* startJob(context, { kind: 'failover', subject: specOf(params).name }, function* (job) {
+    const point = yield* fetchForStart(context, job, found, params.early)
+    if (context.border.isClosed) yield* invite(context, point.vm)
+    // Checks that the VM does not already run, because another command may have brought it back since the site's
+    // recovery was planned.
+    yield* claimMachine(context, job, { id: params.name, name: point.name })
+    // The recovery is refused if the lost site has come back during the download.
+    refuseIf(whyBack(context, params.from))
+    return yield* takeVm(context, job, point, params)
+  })
+}
 
 /**
  * Forwards the call to the destination site if necessary. The handler continues only there, because only that site's

@@ -52,6 +52,7 @@ const PASSING: ReadonlySet<Failure['code']> = new Set([
   'TIMEOUT',
   'HOST_SILENT',
   'FAILOVER_DUE',
+  'FAILOVER_NO_MAJORITY',
   'BUSY',
 ])
 /**
@@ -183,7 +184,7 @@ function* bringBack(context: Context, job: Job, spare: Joined, { fleet, id }: Vm
   // If the VM cannot fail over to the spare, any host is accepted. A synchronous copy starts only on its standby, and
   // the spare may be too small.
   const plan = atSpare.ok ? atSpare.value : yield* askHere(context, 'vm.failover.plan', { name: id })
-  if (plan.mode === 'fork')
+  if (plan.mode === 'fork' || plan.leavesSite !== undefined)
     refuse({ code: 'NO_LEADER', group: siteGroupOf({ siteName: spare.site }), afterMs: 0 })
   const order = { name: id, point: plan.point.id, to: plan.toId, force: true, early: spare.early }
   yield* awaitJob(context, job, plan.toId, (yield* askHere(context, 'vm.failover', order)).job)

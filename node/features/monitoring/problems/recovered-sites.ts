@@ -1,5 +1,5 @@
 /**
- * Builds what `godwit status` shows for a day after `site recover` or an automatic failover has taken over the VMs of a lost site, and for a day
+ * Builds what `godwit status` shows for a day after `site recover`, `vm failover` or an automatic failover has taken over the VMs of a lost site, and for a day
  * after that site has returned.
  */
 import { SITE_LEASE_MS } from '../../../../protocols/limits.ts'

@@ -164,17 +164,11 @@ export const STANDBY_STEPS: Steps = {
   },
   'site-recover': {
     uses: ['site.recover'],
-    async run(world, guest) {
-      const holder = world.dice.pick(world.harbour)
-      await unprotect(world, guest)
-      await moveTo(world, guest, world.hill)
-      const sinceMs = await replicate(world, guest, holder)
-      await perhapsInMerge(world, guest)
-      await world.hill.cutPower()
-      await world.type(`site recover hill --to ${holder.name} --force --yes`, holder)
-      await checkTakenOver(world, guest, holder, guest.history.between(sinceMs))
-      await unprotect(world, guest)
-    },
+    run: (world, guest) => loseSite(world, guest, 'site recover hill'),
+  },
+  'silent-site-failover': {
+    uses: ['vm.failover'],
+    run: (world, guest) => loseSite(world, guest, `vm failover ${guest.id}`),
   },
   'site-takeover-automatic': {
     needsThirdSite: true,
@@ -203,4 +197,17 @@ export const STANDBY_STEPS: Steps = {
 export async function deleteReplicas(world: World, holder: Host): Promise<void> {
   for (const { vm } of await world.ask<{ vm: string }[]>(holder, 'replica.list'))
     await world.type(`vm replica delete ${vm} --yes`, holder)
+}
+
+/** Takes a VM to the site hill, cuts the power of that site, and brings the VM back with `command`. */
+async function loseSite(world: World, guest: Guest, command: string): Promise<void> {
+  const holder = world.dice.pick(world.harbour)
+  await unprotect(world, guest)
+  await moveTo(world, guest, world.hill)
+  const sinceMs = await replicate(world, guest, holder)
+  await perhapsInMerge(world, guest)
+  await world.hill.cutPower()
+  await world.type(`${command} --to ${holder.name} --force --yes`, holder)
+  await checkTakenOver(world, guest, holder, guest.history.between(sinceMs))
+  await unprotect(world, guest)
 }

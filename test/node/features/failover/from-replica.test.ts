@@ -133,11 +133,14 @@ for (const seed of seedsUpTo(6, []))
     network.heal()
     if (seed % 2 === 0) mesh.reboot('bb-1')
     mesh.run(60_000)
-    const plan = mesh.value<FailoverPlan>('bb-1', 'vm.failover.plan', { name: 'web' })
-    t.like(plan, { mode: 'fork', why: 'site aa does not answer', to: 'bb-1' })
+    const order = { name: 'web', as: 'web' }
+    const plan = mesh.value<FailoverPlan>('bb-1', 'vm.failover.plan', order)
+    t.like(plan, { mode: 'fork', why: '--as asks for one', to: 'bb-1' })
     t.true(safeMs > 0 && Date.parse(plan.point.at) >= safeMs)
-    const fork = mesh.done('bb-1', 'vm.failover', { name: 'web' })
+    const fork = mesh.done('bb-1', 'vm.failover', order)
     t.not(fork.id, id)
     t.true(mesh.count(fork.id) >= (counts.findLast(({ atMs }) => atMs <= safeMs)?.count ?? Infinity))
-    t.like(mesh.typed('bb-1', 'vm.failover', { name: 'aa/web' }), { failure: { code: 'TWIN_RUNS' } })
+    t.like(mesh.typed('bb-1', 'vm.failover', { name: 'aa/web', as: 'other' }), {
+      failure: { code: 'TWIN_RUNS' },
+    })
   })
