@@ -5,6 +5,8 @@
  *   renewals arrive     check now and then that each VM could start here, and disarm those that could not
  *   they have stopped   watch that the mesh has a leader, and turn the newest replicas into whole images
  *   the lease is over   bar renewals ─▶ commit `vm-recover` with the lease's number ─▶ start the guest (../lost-site/recover.ts)
+ *
+ * Each VM is in its own row of this table, because one host of a site may fail while the others renew.
  */
 import { size } from '../../../../protocols/amounts.ts'
 import { atHost, because, type Reason } from '../../../../protocols/causes.ts'
@@ -80,23 +82,28 @@ export const SITE_TAKEOVERS: Loop<Context> = {
   due: (context) => [...new Set(armedHere(context).map(({ vm }) => siteOf(context, vm)))],
   delayMs: LOOK_MS,
   *run(context, site) {
-    const { clock } = context.ports
     const watch = watchOf(context, site)
-    const armed = armedHere(context, site)
-    const silent = armed.filter(({ vm }) => context.pairs.holder.lessor.silentMs(vm) >= SITE_LEASE_DISARM_MS)
-    if (silent.length > 0) return yield* takeSilent(context, site, silent, watch)
-    watch.ledSinceMs = Infinity
-    watch.prepared.clear()
-    if (whyDiskUnfit(context) !== undefined)
-      return void (yield* parallel(armed, (each) => context.pairs.holder.giveUp(each)))
-    if (clock.nowMs() < watch.checkedMs + CHECK_MS) return
-    watch.checkedMs = clock.nowMs()
-    const steps = yield* planFor(context, site, armed, true)
-    const isReady = ({ vm }: Armed): boolean =>
-      steps.some((each) => each.vm.id === vm && each.vm.state === 'ready')
-    const unable = armed.filter((each) => !isReady(each) || !context.pairs.holder.mayTake(each))
-    yield* parallel(unable, (each) => context.pairs.holder.giveUp(each))
+    const silent = armedHere(context, site).filter((each) => isSilent(context, each))
+    const renewing = armedHere(context, site).filter((each) => !silent.some(({ vm }) => vm === each.vm))
+    for (const vm of watch.prepared) if (!silent.some((each) => each.vm === vm)) watch.prepared.delete(vm)
+    const work = [takeSilent(context, site, silent, watch), checkRenewing(context, site, renewing, watch)]
+    yield* parallel(work, (each) => each)
   },
+}
+
+/** Disarms those of the VMs that could not start here. A silent VM of the same site keeps its claim to room. */
+function* checkRenewing(context: Context, site: string, renewing: readonly Armed[], watch: Watch): Routine {
+  const { pairs, ports } = context
+  if (renewing.length === 0) return
+  if (whyDiskUnfit(context) !== undefined)
+    return void (yield* parallel(renewing, (each) => pairs.holder.giveUp(each)))
+  if (ports.clock.nowMs() < watch.checkedMs + CHECK_MS) return
+  watch.checkedMs = ports.clock.nowMs()
+  const steps = yield* planFor(context, site, armedHere(context, site), true)
+  const isReady = ({ vm }: Armed): boolean =>
+    steps.some((each) => each.vm.id === vm && each.vm.state === 'ready')
+  const unable = renewing.filter((each) => !isReady(each) || !pairs.holder.mayTake(each))
+  yield* parallel(unable, (each) => pairs.holder.giveUp(each))
 }
 
 /** Returns why this peer could not start a VM beside the armed VMs of the same site. Otherwise it opens the lease. */
@@ -121,9 +128,9 @@ function* whyNotOpened(context: Context, vm: VmId, arming: Arming): Routine<Reas
 
 function* takeSilent(context: Context, site: string, silent: readonly Armed[], watch: Watch): Routine {
   const { pairs, points, ports } = context
-  const read = yield* attempt(catchUp(context, 'mesh'))
-  watch.ledSinceMs = read.ok ? Math.min(watch.ledSinceMs, ports.clock.nowMs()) : Infinity
-  if (!read.ok) return
+  const isLed = silent.length > 0 && (yield* attempt(catchUp(context, 'mesh'))).ok
+  watch.ledSinceMs = isLed ? Math.min(watch.ledSinceMs, ports.clock.nowMs()) : Infinity
+  if (!isLed) return
   for (const { vm } of silent.filter((each) => isArmedAs(context, each) && !watch.prepared.has(each.vm))) {
     watch.prepared.add(vm)
     yield* spawn(points.resolver.resolveNewest(vm))
@@ -216,6 +223,9 @@ function whyDiskUnfit({ config, observation }: Context): Reason | undefined {
     return because('disk-full', `has less than ${size(SITE_ARM_FREE_BYTES)} free on its disk`)
   return sample?.writeFault && because('unwritable', CANNOT_WRITE)
 }
+
+const isSilent = ({ pairs }: Context, { vm }: Armed): boolean =>
+  pairs.holder.lessor.silentMs(vm) >= SITE_LEASE_DISARM_MS
 
 const mayTake = (context: Context, armed: Armed): boolean =>
   isArmedAs(context, armed) && context.pairs.holder.mayTake(armed)

@@ -4,56 +4,10 @@ import { Runner } from '../../../../node/base/routine.ts'
 import type { ProblemView } from '../../../../node/rpc/views.ts'
 import { proposeMesh } from '../../../../node/toolkit/logs.ts'
 import { priceOfSiteFailover } from '../../../../node/vm/site-failover.ts'
-import type { SiteFailoverMark } from '../../../../node/vm/vm-marks.ts'
 import { EARLY_STARTS } from '../../../../protocols/features.ts'
 import { SITE_LEASE_MS } from '../../../../protocols/limits.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
-import { Terminals } from '../../../../simulator/terminals.ts'
-import { PairMesh } from './support.ts'
-
-const protect = { replicas: ['bb'], rpo: '30s' }
-
-class Sites extends PairMesh {
-  constructor(peers: readonly number[] = [1, 1, 1], ofAll: object = {}) {
-    super(peers.map((count, at) => ({ name: ['aa', 'bb', 'cc'][at] ?? '', peers: count, ...ofAll })))
-  }
-
-  try(name: string, more: object = {}, host = 'aa-1') {
-    const spec = { ...specNamed(name), protect, failover: 'site', ...more }
-    return this.typed<{ id: string }>('aa-1', 'vm.create', { spec, host })
-  }
-
-  add(name: string, more: object = {}, host = 'aa-1'): string {
-    const created = this.try(name, more, host)
-    if (!created.ok) throw new Error(JSON.stringify(created.failure))
-    return created.value.id
-  }
-
-  armed(name: string, more: object = {}): string {
-    const id = this.add(name, more)
-    this.untilMark(id, 'armed')
-    return id
-  }
-
-  mark(id: string, host = 'aa-1'): SiteFailoverMark | undefined {
-    return this.host(host).node?.context.pairs.siteHost.markOf(id)
-  }
-
-  untilMark(id: string, state: SiteFailoverMark['state'], host = 'aa-1'): void {
-    this.until(`the VM is ${state}`, () => this.mark(id, host)?.state === state, 90_000)
-  }
-
-  commandLine(line: string, at = 'aa-1') {
-    const terminals = new Terminals(this.world)
-    const ran = terminals.type(this.host(at), line.split(' '))
-    return terminals.drive(ran, this.world.nowMs + 60_000, () => {})
-  }
-
-  problem(at: string, kind: string): string {
-    const found = this.value<ProblemView[]>(at, 'problems', {}).find((each) => each.kind === kind)
-    return `${found?.title}. ${found?.text}`
-  }
-}
+import { protect, Sites } from './sites.ts'
 
 test('a site that is cut off freezes its armed VMs and no others, and the holder starts them in order', (t) => {
   const mesh = new Sites()
@@ -199,6 +153,20 @@ test('a holder arms only the VMs that it has room for together, and disarms a VM
   mesh.untilMark(first, 'unarmed')
   mesh.run(20_000)
   t.regex(mesh.mark(first)?.why ?? '', /^bb\/bb-1 could not start it: .*memory/)
+})
+
+test('a takeover that keeps failing does not end the checks of the other VMs of its site', (t) => {
+  const mesh = new Sites([3, 1, 1], { memoryMiB: 1_024 })
+  const web = mesh.armed('web', { memoryMiB: 256 })
+  const db = mesh.add('db', { memoryMiB: 256 }, 'aa-3')
+  mesh.untilMark(db, 'armed', 'aa-3')
+  mesh.done('bb-1', 'image.pull', { name: 'base' })
+  mesh.host('aa-3').cutPower()
+  mesh.run(11_000)
+  mesh.value('bb-1', 'vm.create', { spec: { ...specNamed('filler'), memoryMiB: 896 }, host: 'bb-1' })
+  t.true(mesh.until('web is disarmed', () => mesh.mark(web)?.state === 'unarmed', 60_000) <= 33_000)
+  mesh.value('bb-1', 'vm.delete', { name: 'filler' })
+  mesh.until('db, which has stayed armed, runs', () => mesh.whereRuns(db).join() === 'bb-1', 90_000)
 })
 
 test('a VM whose replica is late is disarmed, and runs on when its site is cut off', (t) => {
