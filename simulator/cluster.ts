@@ -244,6 +244,15 @@ export class Cluster {
     return () => others.forEach(({ terms }) => this.network.healPair(host.terms.id, terms.id))
   }
 
+  /**
+   * Cuts the path between two sites. Both still reach all other sites.
+   * @returns A function that restores the path.
+   */
+  cutPath(site: string, other: string): () => void {
+    const mends = this.hostsOf(site).map((host) => this.cutOff(host, this.hostsOf(other)))
+    return () => mends.forEach((mend) => mend())
+  }
+
   /** Calls `done` once a host shows that the job has ended. It waits for a host that is down. */
   awaitJob(id: string, lookMs: number, done: (hasSucceeded: boolean) => void): void {
     const state = this.hosts.map(({ node }) => node?.context.jobs.get(id)).find(Boolean)?.state

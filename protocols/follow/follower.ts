@@ -88,6 +88,8 @@ export type Event =
   | { readonly kind: 'failed'; readonly serial: number }
   /** Another peer reported its log position, for example in a request to this peer. */
   | { readonly kind: 'heard'; readonly position: Position }
+  /** Committed entries do not arrive, and the peer `instead` has just been in contact with the leader. */
+  | { readonly kind: 'stuck'; readonly instead: PeerId }
   | { readonly kind: 'tick' }
 
 export type Effect =
@@ -179,9 +181,21 @@ function handle(f: Follower, event: Event, nowMs: number, out: Effect[]): void {
     }
     case 'heard':
       return noteReported(f, event.position, nowMs)
+    case 'stuck':
+      return turnTo(f, event.instead, nowMs)
     case 'tick':
       return
   }
+}
+
+/** Abandons the pending request in favour of another source. A snapshot that is arriving counts as progress. */
+function turnTo(f: Follower, peer: PeerId, nowMs: number): void {
+  const isKnown = f.candidates.some((each) => each.peer === peer)
+  if (!f.wanted || !isKnown || f.incoming !== undefined || f.asked?.to === peer) return
+  if (f.asked !== undefined) giveUp(f, f.asked.to, nowMs)
+  f.asked = undefined
+  f.source = peer
+  f.lookMs = nowMs + FOLLOW_LOOK_MS
 }
 
 type Asked = NonNullable<Follower['asked']>

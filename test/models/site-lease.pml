@@ -4,6 +4,7 @@
  *
  * The VM's site has a log, and the VM may change hosts there. The holder of the replica is at another site. The mesh's
  * log decides between a disarming and a takeover. Requests wait for any time, or are lost, and every peer may restart.
+ * A proposal may arrive several times and by any route, which covers those that other voters pass on.
  * The mesh's log may be recovered once, after which its old generation lives on. The site's log may be recovered once
  * too, from any earlier state.
  *

@@ -81,7 +81,7 @@ const AGAIN = new Set<Failure['code']>([
 ])
 /** The reasons for which every leader would drop a proposal, so that a retry is useless. */
 const NEVER_TAKEN = new Set<string>(['too-large', 'change-invalid'] satisfies RefusalWhy[])
-const isNotDone = (failure: Failure): boolean =>
+export const isNotDone = (failure: Failure): boolean =>
   NOT_DONE.has(failure.code) || (isOfDisk(failure) && failure.pending !== true)
 const isFinal = (failure: Failure): boolean =>
   !AGAIN.has(failure.code) || (failure.code === 'PROPOSAL_DROPPED' && NEVER_TAKEN.has(spelled(failure).why))

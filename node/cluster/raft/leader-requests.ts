@@ -1,9 +1,10 @@
 /**
  * Sends a request to the leader of a group, wherever it is. A peer that only follows the log may not know the newest
- * leader, so a voter passes the request on, at most HOPS_MAX times.
+ * leader, and any peer may have no path to it (detours.ts). So a voter passes the request on, at most HOPS_MAX times.
  */
 import { decodeAnswer } from '../../../protocols/ask/answers.ts'
 import { HOPS_MAX, PROPOSE, proposal } from '../../../protocols/ask/messages.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 import { outcomeFromJson } from '../../../protocols/failure.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
@@ -11,9 +12,15 @@ import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { type Asked, envelopeCommand } from '../../../protocols/raft/envelope.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import type { Transport } from '../../../protocols/transport.ts'
+import { isNotDone } from './client-session.ts'
+import { type Detours, isSilence } from './detours.ts'
 import type { Group } from './group.ts'
 
-type Requested = Pick<Group<unknown, never>, 'name' | 'role' | 'leader' | 'status' | 'featureOff' | 'submit'>
+type Requested = Pick<
+  Group<unknown, never>,
+  'name' | 'role' | 'leader' | 'status' | 'featureOff' | 'submit'
+> & { readonly detours: Detours }
+type Send = (peer: PeerId, done: Done<Outcome<unknown>>) => void
 
 type Ports = {
   readonly transport: Pick<Transport, 'self' | 'connected'>
@@ -37,8 +44,9 @@ export function requestLeader(
   done: Done<Outcome<unknown>>,
 ): void {
   if (group.role === 'leader') return group.submit(asked, done)
+  const voters = group.detours.instead(hops)
   const to = nextHop(group, transport)
-  if (to === '' || to === transport.self || hops >= HOPS_MAX)
+  if ((voters.length === 0 && (to === '' || to === transport.self)) || hops >= HOPS_MAX)
     return done(failed({ code: 'NO_LEADER', group: group.name, afterMs: 0 }))
   // The feature level is checked before sending, because a leader of an older release would take newer fields for a
   // damaged frame.
@@ -46,9 +54,40 @@ export function requestLeader(
   if (off !== undefined) return done(failed(off))
   const command = envelopeCommand.encode({ ...asked, nowMs: 0 })
   const frame = proposal.encode({ group: group.name, command, hops: hops + 1 })
-  patience.request(to, PROPOSE, frame, timeoutMs, (outcome) =>
-    done(outcome.ok ? answerFrom(nameOf(to), group.name, outcome.value) : outcome),
-  )
+  const send: Send = (peer, told) =>
+    patience.request(peer, PROPOSE, frame, timeoutMs, (outcome) =>
+      told(outcome.ok ? answerFrom(nameOf(peer), group.name, outcome.value) : outcome),
+    )
+  if (voters.length > 0) return sendToAll(voters, send, [], done)
+  send(to, (outcome) => {
+    const others = !outcome.ok && isSilence(outcome.failure) ? group.detours.after(to, hops) : []
+    if (outcome.ok || others.length === 0) done(outcome)
+    else sendToAll(others, send, [outcome.failure], done)
+  })
+}
+
+/**
+ * Sends a request to several peers, and passes on the first answer of the group. Without any, it reports a failure that
+ * leaves the outcome open if there is one, because that copy of the request may still be carried out.
+ * @param earlier The failures of earlier copies of the request.
+ */
+function sendToAll(
+  peers: readonly PeerId[],
+  send: Send,
+  earlier: readonly Failure[],
+  done: Done<Outcome<unknown>>,
+): void {
+  const failures = [...earlier]
+  let isAnswered = false
+  for (const peer of peers)
+    send(peer, (outcome) => {
+      if (isAnswered) return
+      isAnswered = outcome.ok
+      if (outcome.ok) return done(outcome)
+      if (failures.push(outcome.failure) < earlier.length + peers.length) return
+      const open = failures.find((each) => !isNotDone(each))
+      done(failed(open ?? failures.find(({ code }) => code !== 'NO_LEADER') ?? outcome.failure))
+    })
 }
 
 /**

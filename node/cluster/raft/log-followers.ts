@@ -108,6 +108,11 @@ export class LogFollowers {
     this.#followers.get(group)?.update()
   }
 
+  /** Called when a read through the peer `from` has shown that a group has committed the entry `index`. */
+  expect(group: string, index: number, from: PeerId): void {
+    this.#followers.get(group)?.expect(index, from)
+  }
+
   /**
    * Returns the peer from which this peer gets a group's log, and the age of the local copy. The age is 0 while this
    * peer hears the leader itself.
@@ -193,6 +198,20 @@ class LogFollower {
     this.#serve({ kind: 'look' })
     this.#isUpdating = false
     this.#schedule()
+  }
+
+  /**
+   * Turns to the peer `from` if the present source delivers nothing, although this peer lacks a committed entry. A long
+   * poll on a broken path looks like one that has no news, and may be held for half an hour.
+   */
+  expect(index: number, from: PeerId): void {
+    const had = positionOf(this.#group).index
+    if (had >= index) return
+    this.#tasks.after(EXPECTED_MS, () => {
+      if (positionOf(this.#group).index !== had) return
+      this.#feed({ kind: 'stuck', instead: from })
+      this.update()
+    })
   }
 
   followed(): Followed {
@@ -306,6 +325,8 @@ class LogFollower {
   }
 }
 
+/** The time within which a working source delivers an entry that is known to be committed. */
+const EXPECTED_MS = 2_000
 /** The largest age that the message field can hold. */
 const AGE_MS_MAX = 365 * 86_400_000
 /**

@@ -21,6 +21,7 @@ import { wasReplaced } from '../../../storage/raft-salvage.ts'
 import type { Store } from '../../../storage/store.ts'
 import { type Recovering, silentIn } from '../../state/recovery.ts'
 import { ClientSession } from './client-session.ts'
+import { Detours } from './detours.ts'
 import { GroupFeatureLevel } from './feature-level.ts'
 import { Group, type GroupTerms } from './group.ts'
 import { type Freshness, LastContact } from './last-contact.ts'
@@ -85,6 +86,7 @@ const WITNESS_WAITS_MS = 4_000
 
 export class ManagedGroup<State extends Recovering, Command> extends Group<State, Command> {
   readonly contact: LastContact
+  readonly detours: Detours
   readonly #ports: ManagedPorts
   readonly #deps: Dependencies
   readonly #timing: GroupTiming
@@ -131,6 +133,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#ports = ports
     this.#deps = deps
     this.contact = new LastContact(terms.peer, this, clock, deps.isReachable)
+    this.detours = new Detours(terms.peer, this, clock, deps.isReachable)
     this.#timing = new GroupTiming(this, clock, () => deps.failover?.(group))
     this.#rest = new GroupRest(this, clock)
     this.#featureLevel = new GroupFeatureLevel(this, this.offered, () => deps.knownOutside(this.name))
@@ -193,6 +196,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#timing.update()
     this.#rest.update(this.role === 'leader' && this.#deps.mayRest?.(this.name) === true)
     this.#featureLevel.update()
+    this.detours.update()
     this.#prepareElection()
   }
 

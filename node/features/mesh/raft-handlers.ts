@@ -23,6 +23,7 @@ import { answerOf, passTo, withParams } from '../../toolkit/forwarding.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { connectedOf, findPeer, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { findHolders, LOG_HOLDERS, type LogHolder } from './log-holders.ts'
+import { readIndex } from './read-index.ts'
 import type { Context, Handlers } from './context.ts'
 
 type GroupCall = Call<{ readonly group: string }>
@@ -40,16 +41,8 @@ export const RAFT = {
     return yield* transfer(context, which, call.params)
   },
 
-  /** Returns a read index: a position of the group's log that covers every write acknowledged before the request. */
   *'raft.read'(context, call) {
-    const { agreement, succession } = context
-    const which = yield* atGroupLeader(context, call)
-    const group = agreement[which]
-    // Other peers get no answer from a recovered log while a competing recovery of the same log may still win.
-    if (call.hops > 0 && !succession.isSettled(group.name))
-      refuse({ code: 'NO_LEADER', group: group.name, afterMs: 0 })
-    yield* waitFor((done) => group.read(done))
-    return { index: group.appliedIndex, generation: group.generation }
+    return yield* readIndex(context, yield* atGroup(context, call), call)
   },
 
   /**

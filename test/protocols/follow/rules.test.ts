@@ -399,3 +399,11 @@ test('near members first, then the neighbour that serves the site, members by di
     ['own', 'b', 'c', 'mid', 'far', 'z', 'any', 'dial'],
   )
 })
+
+test('a follower that is stuck turns to the peer that has reached the leader, unless it asks that peer already', (t) => {
+  const each = asking()
+  t.deepEqual(shown(follower.step(each, { kind: 'stuck', instead: a }, 2_000)), [])
+  t.deepEqual(shown(follower.step(each, { kind: 'stuck', instead: c }, 2_000)), [])
+  t.deepEqual(shown(follower.step(each, { kind: 'stuck', instead: b }, 2_000)), ['asks b after 0.3'])
+  t.deepEqual(shown(follower.step(each, { kind: 'answer', serial: 1, answer: page(2) }, 3_000)), [])
+})

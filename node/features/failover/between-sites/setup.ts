@@ -114,8 +114,8 @@ const sharedPorts = ({ clock }: Ports, deps: Dependencies) => ({
   mesh: deps.agreement.mesh,
   *proposeMesh(command: MeshCommand): Routine {
     yield* proposeMesh(deps, command)
-    // A peer that is no member of the mesh's group would learn of the entry only at its next poll.
-    if (!deps.agreement.mesh.isMember(deps.self)) yield* catchUp(deps, 'mesh')
+    // A peer that hears no leader follows the log by long polls. The read makes it leave a source that is cut off.
+    if (deps.agreement.mesh.heardLeader() === '') yield* catchUp(deps, 'mesh')
   },
 })
 
