@@ -3,6 +3,7 @@ import { homedir } from 'node:os'
 import { waitForSlowAddresses } from '../protocols/web/address-attempts.ts'
 import { IS_CLIENT } from './base/version.ts'
 import type { Io } from './cli/invocation.ts'
+import { makePrivate } from './cli/private-output.ts'
 import { runCli } from './cli/program.ts'
 import { exitWith, outputClosed, watchStreams } from './cli/streams.ts'
 
@@ -25,6 +26,12 @@ const io: Io = {
   onInterrupt(run) {
     process.on('SIGINT', run)
     return () => process.off('SIGINT', run)
+  },
+  keepPrivate(stream) {
+    if (!makePrivate(stream === 'out' ? 1 : 2))
+      io.err(
+        'warning: the file for this secret is on a file system without permissions, so others may read it\n',
+      )
   },
   outputClosed,
   stopped: () =>

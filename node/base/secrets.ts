@@ -31,7 +31,7 @@ function copy(value: unknown, depth: number): unknown {
  * Returns whether a field must be redacted. Numbers and booleans never are, because they are counts and switches, as in
  * `tokens: 2`.
  */
-const isSecret = (name: string, value: unknown): boolean =>
+export const isSecret = (name: string, value: unknown): boolean =>
   SECRET.test(name) &&
   (typeof value === 'string' || typeof value === 'object') &&
   value !== null &&

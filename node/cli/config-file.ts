@@ -37,7 +37,8 @@ export async function keepOptions(
   const isElsewhere = flags['data-dir'] !== undefined || (env['GODWIT_DATA_DIR'] ?? '') !== ''
   if (isElsewhere || existsSync(usual)) return {}
   makeFolder(dirname(usual))
-  await writeWhole(usual, (to) => to.writeFile(`${HEAD}${text}`), 0o644)
+  // The file is private even without a secret, because its owner may add the password of a mail server later.
+  await writeWhole(usual, (to) => to.writeFile(`${HEAD}${text}`), 0o600)
   return { written: usual }
 }
 

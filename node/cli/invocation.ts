@@ -37,6 +37,11 @@ export type Io = {
   readonly connect?: () => Outcome<ControlClient>
   /** Replaces the source of random 32-byte keys, so that a simulation is deterministic. */
   readonly newKey?: () => Buffer
+  /**
+   * Lets only its owner read the file to which a stream is redirected. A command calls it before it prints a secret, and
+   * before it creates one, because it may throw.
+   */
+  readonly keepPrivate?: (stream: 'out' | 'err') => void
   /** Resolves when nobody reads standard output any more. */
   readonly outputClosed?: () => Promise<void>
   /** Resolves with the name of the signal that stops this process. */

@@ -1,5 +1,5 @@
 /** Finds the control socket and the data folder. Loads the configuration code only if a file may name them. */
-import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs'
+import { accessSync, chmodSync, constants, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import {
   defaultConfigFile,
@@ -9,6 +9,9 @@ import {
   VIEWER_SOCKET,
   withHome,
 } from '../base/config/config-keys.ts'
+import { failureOf } from '../../protocols/errors.ts'
+import type { Read } from '../base/config/config.ts'
+import type { Log } from '../base/log.ts'
 import type { Endpoint } from '../endpoints/control/client.ts'
 import type { Io } from './invocation.ts'
 import type { Remote } from './remote.ts'
@@ -20,6 +23,9 @@ type PeerLocation = {
   /** The fallback socket for users who may not open `socket`. Absent if the user named a socket. */
   readonly viewerSocket?: string
 }
+
+/** The file from which users who cannot read root's configuration learn where the sockets of root's peer are. */
+const LOCATION_FILE = '/run/godwit-sockets.json'
 
 export async function locate(flags: Flags, io: Io): Promise<PeerLocation> {
   const remote = await remoteOf(io)
@@ -105,7 +111,31 @@ async function peerOfRoot(env: Io['env']): Promise<PeerLocation | undefined> {
   if (existsSync(defaultConfigFile(env, true))) {
     const { readConfig, thisMachine } = await import('../base/config/config.ts')
     const read = await readConfig({}, {}, { ...thisMachine(), root: true, diskGiB: () => 0 })
-    if (read.ok) found = read.value.config
+    found = read.ok ? read.value.config : (publishedLocation() ?? found)
   }
   return existsSync(found.dataDir) ? found : undefined
+}
+
+/** Tells the other users of the host where the sockets are, if this is the host's system-wide peer. */
+export function publishLocation({ config, file }: Read, env: Io['env'], log: Log): void {
+  if (process.getuid?.() !== 0 || file !== defaultConfigFile(env, true)) return
+  const { dataDir, socket, viewerSocket } = config
+  try {
+    writeFileSync(LOCATION_FILE, JSON.stringify({ dataDir, socket, viewerSocket }))
+    // The mode must not depend on the umask.
+    chmodSync(LOCATION_FILE, 0o644)
+  } catch (error) {
+    log.warn(
+      { file: LOCATION_FILE, code: failureOf(error).code },
+      'other users may have to name the socket with --socket',
+    )
+  }
+}
+
+function publishedLocation(): PeerLocation | undefined {
+  try {
+    return JSON.parse(readFileSync(LOCATION_FILE, 'utf8')) as PeerLocation
+  } catch {
+    return undefined
+  }
 }

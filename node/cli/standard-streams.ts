@@ -36,6 +36,7 @@ function standardInput({ io }: Session): { bytes: number; parts: Parts } {
 /** Calls `run` with the path under which the peer writes to this command's standard output. */
 export function withOutput(session: Session, run: (path: string) => Promise<number>): Promise<number> {
   if (session.io.stdoutTty) usage('standard output is a terminal: godwit image export IMAGE - > FILE')
+  session.io.keepPrivate?.('out')
   const receive = async (socket: Socket): Promise<void> => {
     for await (const part of unframed(socket, new Error('the peer has stopped')))
       if (!process.stdout.write(part)) await once(process.stdout, 'drain')

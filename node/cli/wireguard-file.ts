@@ -17,6 +17,7 @@ export async function joinLaptop(session: Session): Promise<number> {
   if (['csv', 'name'].includes(session.output.format))
     usage(`-o ${session.output.format} would lose the file: use json or yaml`)
   const given = typed === undefined ? undefined : parseEndpoint(typed)
+  if (!dryRun) session.io.keepPrivate?.('out')
   const own = session.io.newKey?.() ?? randomBytes(32)
   const [privateKey, key] = [own, publicKeyOf(own)].map((each) => each.toString('base64'))
   const joined = await session.get('network.join', {

@@ -55,6 +55,10 @@ test('a file for hosts is refused without a key, with a key that only a host may
       await refusal({ config: { log: { levl: 'warn' } } }),
       /host\.config\.log\.levl.*did you mean level/,
     )
+    t.regex(
+      await refusal({ config: { alerts: { mailServer: 'smtp://ops:sesame@mail.example.org' } } }),
+      /host\.config\.alerts\.mailServer.*could read this secret/,
+    )
     t.regex(await refusal({ release: 'v9' }), /no site has the image v9/)
     t.regex(await refusal({}, { vm: { memory: 64 } }), /either vm or host/)
     await fleet.apply({ release: 'v2' })

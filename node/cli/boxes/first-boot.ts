@@ -123,6 +123,6 @@ async function keepConfig(
   }
   must(await parseConfig(bytes, path))
   makeFolder(dirname(usual))
-  await writeWhole(usual, (to) => to.writeFile(bytes), 0o644)
+  await writeWhole(usual, (to) => to.writeFile(bytes), 0o600)
   return usual
 }

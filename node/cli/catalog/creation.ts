@@ -65,6 +65,7 @@ export async function createFromCatalog(
     (await withKeys(session, { cloudInit: { userData: defaultUserData(user, password) } }, keys))
   const spec = { ...withDefaults(session, given, boot), ...login }
   if (session.has('dryRun')) return create(spec)
+  if (password !== undefined) session.io.keepPrivate?.('err')
   const advice = howToLogIn(given.name, user, password, keys.length > 0)
   let exit = 1
   try {

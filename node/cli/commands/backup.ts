@@ -181,6 +181,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       const path = placeOf(session, session.word('place'))
       const { key } = await openRepository(session, path, false)
       if (key === '') usage(`the backups in ${path} are not encrypted`)
+      session.io.keepPrivate?.('out')
       if (session.isText) session.io.out(`${key}\n`)
       else await session.showItem('backup-key', { place: path, key })
       return 0

@@ -233,7 +233,7 @@ async function exportImage(session: Session): Promise<number> {
   const path = resolve(session.io.cwd, typed)
   if (existsSync(path) && !(await confirmed(session, `an export over ${typed}`, `Replace ${typed}?`)))
     return 1
-  return withSkipped(await writtenByPeer(session, path, write))
+  return withSkipped(await writtenByPeer(session, path, write, 0o600))
 }
 
 /**

@@ -6,8 +6,8 @@ export const IMPORT: Command = {
   isLocal: true,
   summary: 'Print the specs of containers for a Compose file',
   about:
-    'It changes nothing, and needs no peer. Comments at the top list the commands to type before and after `godwit apply`, and what was left behind. ' +
-    'What looks like a password is only in the user data of its spec, which viewers cannot read.',
+    'It needs no peer. Comments at the top list the commands to type before and after `godwit apply`, and what was left behind. ' +
+    'Passwords are not printed: they become secrets, whose values it writes to the folder NAME.secrets beside the Compose file.',
   arguments: [{ name: 'file', summary: 'Compose file, or - for standard input', file: 'read' }],
   options: [
     {

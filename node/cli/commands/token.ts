@@ -91,6 +91,7 @@ export const TOKEN_COMMANDS: readonly Command[] = [
     timeout: '10s',
     async run(session) {
       checkCompanions(session)
+      if (!session.has('dryRun') && session.text('sites') === undefined) session.io.keepPrivate?.('out')
       const role = session.text('role') ?? 'peer'
       const scope = scopeOf(session)
       const isForPage = role === 'viewer' && scope === undefined

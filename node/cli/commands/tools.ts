@@ -109,20 +109,21 @@ export const TOOL_COMMANDS: readonly Command[] = [
 const POOL_THREADS = 128
 
 async function runPeer(session: Session): Promise<number> {
-  let { config } = await session.readConfig()
+  let read = await session.readConfig()
   const { openLog } = await import('../../base/log.ts')
   const stopped = session.io.stopped()
   const { holdMount, waitForFolder } = await import('../../cluster/data-folder/mount-wait.ts')
-  const found = await waitForFolder(config, openLog(config.log.level), stopped)
+  const found = await waitForFolder(read.config, openLog(read.config.log.level), stopped)
   if (found === 'stopped') return 0
   // The default capacity is the size of the data folder's file system, which was not mounted before.
-  if (found === 'waited') config = (await session.readConfig()).config
+  if (found === 'waited') read = await session.readConfig()
   const { mayHaveJoinFiles } = await import('../boxes/join-files.ts')
-  if (await mayHaveJoinFiles(config.joinDir)) {
+  if (await mayHaveJoinFiles(read.config.joinDir)) {
     const { joinAtFirstBoot } = await import('../boxes/first-boot.ts')
-    if (!(await joinAtFirstBoot(session, openLog(config.log.level), stopped))) return 0
-    config = (await session.readConfig()).config
+    if (!(await joinAtFirstBoot(session, openLog(read.config.log.level), stopped))) return 0
+    read = await session.readConfig()
   }
+  const { config } = read
   // The process executes itself again with UV_THREADPOOL_SIZE set, because libuv reads that variable long before the
   // configuration is known.
   if (Object.keys(config.pools).length > 0 && !('UV_THREADPOOL_SIZE' in process.env)) {
@@ -138,6 +139,10 @@ async function runPeer(session: Session): Promise<number> {
   for (const name of Object.keys(process.env)) if (name.startsWith('GODWIT_ALERTS_')) delete process.env[name]
   const { up } = await import('../../peer.ts')
   const log = openLog(config.log.level)
+  const { hideSecretFiles } = await import('../config-secrets.ts')
+  hideSecretFiles(read, log)
+  const { publishLocation } = await import('../socket-path.ts')
+  publishLocation(read, session.io.env, log)
   const { noteCrash } = await import('../../cluster/data-folder/crash-file.ts')
   logBugs(log, (error) => noteCrash(config.dataDir, error))
   const { takePrecedence } = await import('../../base/priority.ts')

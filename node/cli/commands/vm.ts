@@ -137,6 +137,7 @@ async function show(session: Session): Promise<number> {
   }
   const answered = await session.ask('vm.user-data', { name })
   const { userData } = answered.value
+  session.io.keepPrivate?.('out')
   if (!session.isText) await session.show('user-data', answered)
   // A file or pipe gets the user data unchanged. For a terminal it is sanitised, because a terminal would execute
   // control characters.

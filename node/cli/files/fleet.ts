@@ -49,6 +49,7 @@ import { kernelAdvice } from '../../vm/kernel-disc.ts'
 import { isLasting } from '../../features/fleets/rules/local-changes.ts'
 import { isUnder } from '../../vm/spec-paths.ts'
 import { forFleet, parseConfig } from '../../base/config/config.ts'
+import { secretKeysIn } from '../config-secrets.ts'
 import { isOfHosts, type RenderedHost, UNSIGNED } from '../../features/fleets/rules/host-terms.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
 
@@ -309,7 +310,12 @@ async function draftOf(
 
 async function checkConfig(source: Source, site: Site, config: string): Promise<void> {
   const read = forFleet(await parseConfig(Buffer.from(config), ''))
-  if (read.ok) return
+  if (read.ok) {
+    const why = "every peer of the mesh could read this secret: set it in each host's own configuration"
+    for (const key of secretKeysIn(read.value))
+      blame(source, site, { path: ['host', 'config', ...key.split('.')], why })
+    return
+  }
   const { failure } = read
   if (failure.code !== 'CONFIG_INVALID')
     blame(source, site, { path: ['host', 'config'], why: describeFailure(failure) })

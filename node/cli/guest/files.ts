@@ -156,6 +156,7 @@ async function showList(session: Session, content: Readable): Promise<void> {
 }
 
 async function print({ io }: Session, content: Readable): Promise<void> {
+  io.keepPrivate?.('out')
   if (io.bytes === undefined) return pipeline(content, process.stdout, { end: false })
   for await (const part of content as AsyncIterable<Buffer>) io.bytes('out', part)
 }

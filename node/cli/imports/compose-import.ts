@@ -1,5 +1,9 @@
-/** `godwit import`: reads a Compose file and its env files, and prints the documents for `apply`. */
+/** `godwit import`: reads a Compose file and its env files, and prints the documents for `apply`. It prints no password. */
+import { mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { fileFailure, writeWhole } from '../../../storage/files/system/durable.ts'
+import { withoutPrivateValues } from '../../vm/imports/compose-secrets.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { readYaml, type YamlDocument } from '../../base/config/yaml.ts'
 import { translateCompose } from '../../vm/imports/compose.ts'
@@ -30,7 +34,7 @@ export async function importCompose(session: Session): Promise<number> {
   )
   const name = session.text('name') ?? variables.get('COMPOSE_PROJECT_NAME')
   const volumeSize = session.text('volumeSize') ?? '10GiB'
-  const composed = translateCompose(document as YamlDocument, {
+  const { variables: values, ...translated } = translateCompose(document as YamlDocument, {
     files,
     folder: basename(cwd),
     hostFolders: session.list('hostFolder').map((path) => resolve(io.cwd, path)),
@@ -39,6 +43,10 @@ export async function importCompose(session: Session): Promise<number> {
     variables,
     volumeSize,
   })
+  const secretsFolder = join(cwd, `${translated.name}.secrets`)
+  const hidden = withoutPrivateValues({ ...translated, variables: values }, secretsFolder)
+  await writeSecrets(session, secretsFolder, hidden.files)
+  const composed = { ...translated, documents: hidden.documents }
   const overrides = ['yaml', 'yml']
     .map((end) => `${basename(file).replace(/\.ya?ml$/, '')}.override.${end}`)
     .filter(isFile)
@@ -58,6 +66,23 @@ export async function importCompose(session: Session): Promise<number> {
   io.out([head, ...(await Promise.all(documents.map(yamlText)))].join('---\n'))
   if (!io.stdoutTty) session.note(head.trimEnd())
   return 0
+}
+
+/** Writes the values of secrets into a folder that only this user can enter, and that git ignores. */
+async function writeSecrets(
+  session: Session,
+  folder: string,
+  files: ReadonlyMap<string, string>,
+): Promise<void> {
+  if (files.size === 0) return
+  try {
+    await mkdir(folder, { recursive: true, mode: 0o700 })
+    await writeFile(join(folder, '.gitignore'), '*\n')
+    for (const [path, value] of files) await writeWhole(path, (to) => to.writeFile(value), 0o600)
+  } catch (error) {
+    throw new GodwitError(fileFailure(error, folder), { cause: error })
+  }
+  session.note(`passwords and other private values are in ${folder}, where godwit apply reads them`)
 }
 
 /** Returns the variables of the environment and of the env file. The environment takes precedence. */

@@ -115,6 +115,7 @@ async function watched<T>(session: Session, reading: Promise<T>, amount: () => s
 /** Prints the spec for --dry-run. It works without a peer, so that it can be run on the VM's old host. */
 async function showPlan(session: Session, source: Source, planned: Translated): Promise<number> {
   const { left, spec, written } = planned
+  if (spec.cloudInit !== undefined) session.io.keepPrivate?.('out')
   let exit = 0
   const warnings = await rehearse(session, source, planned).then(
     () => [],

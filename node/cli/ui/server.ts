@@ -43,6 +43,7 @@ export async function serveUi(session: Session): Promise<number> {
     else
       sockets.handleUpgrade(request, socket, head, (opened) => runs.serve(opened, new URLSearchParams(query)))
   })
+  session.io.keepPrivate?.('out')
   const address = `http://127.0.0.1:${await listen(server, session.count('port') ?? 0)}/?secret=${gate.secret}`
   session.io.out(`${address}\n`)
   session.note('The address works once. Ctrl-C ends the page; jobs that it has started go on.')

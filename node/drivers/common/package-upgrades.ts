@@ -86,7 +86,7 @@ export function packageUpgrades({ dataDir, upgrade }: Config, images?: ImageFile
         await versions('use', release)
         if (config === textOf(fleetFile)) return
         if (config === '') return linkAs(fleetFile, undefined)
-        return config === textOf(keptFile) ? linkAs(fleetFile, keptFile) : writeText(fleetFile, config, 0o644)
+        return config === textOf(keptFile) ? linkAs(fleetFile, keptFile) : writeText(fleetFile, config, 0o600)
       }),
     keep: (done) =>
       perform(done, async () => {

@@ -5,7 +5,9 @@
  * A text first gets a marker in place of the password. In the output the marker becomes `$(NAME)` in a command, and
  * `$NAME` in a line for a shell.
  */
-export const SECRET_NAME = /pass|pwd|secret|token|key|credential/i
+export const SECRET_NAME = /pass|pwd|secret|token|key|credential|salt|(^|_)pw(_|$)/i
+/** Matches the login in a URL, and captures its password. */
+export const URL_WITH_LOGIN = /:\/\/[^/@:]*:([^/@]*)@/
 /** Matches a flag that takes a password, as in `--requirepass WORD` and `--password=WORD`. */
 const SECRET_FLAG = /^(--?[\w-]*(?:pass|password|passwd|secret|token))(?:=(.+))?$/i
 /**
@@ -55,6 +57,8 @@ export class Passwords {
       const [, flag, value = all[at + 1] ?? ''] = SECRET_FLAG.exec(word) ?? []
       if (flag !== undefined && !/^[-/]|[$'"]/.test(value))
         this.#add(flag.replace(/^-+/, '').replaceAll('-', '_').toUpperCase(), value)
+      const [, inUrl = ''] = URL_WITH_LOGIN.exec(word) ?? []
+      if (!inUrl.includes('$')) this.#add('URL_PASSWORD', inUrl)
     }
     const longestFirst = [...this.#known].sort(([a], [b]) => b.length - a.length)
     return words.map((word) =>

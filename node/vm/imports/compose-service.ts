@@ -3,7 +3,7 @@ import { FORWARDS_MAX } from '../../../protocols/limits.ts'
 import { variablesIn } from '../env-file.ts'
 import { HEALTH_SETTINGS, isAllowed } from '../health.ts'
 import { readEnvFile, secondsIn, type Variables, wordsIn } from './compose-text.ts'
-import { forCommand, forShell, type Passwords, SECRET_NAME } from './compose-passwords.ts'
+import { forCommand, forShell, type Passwords, SECRET_NAME, URL_WITH_LOGIN } from './compose-passwords.ts'
 import type { Value } from './compose-value.ts'
 import { bytesIn, type Keys, mibOf, nameFor, numberIn } from './foreign-vm.ts'
 import { shellLine } from '../shell-words.ts'
@@ -63,8 +63,6 @@ export function limitsOf({ leave }: Project, service: Value): { cpus: number; me
   return { cpus: Math.ceil(cpus ?? 1), memoryMiB: Math.max(16, mibOf(bytes) ?? 512) }
 }
 
-const URL_WITH_LOGIN = /:\/\/[^/@:]*:[^/@]*@/
-
 /** The environment of a service. `ofFiles` lists the variables that an env file sets. */
 export type Environment = {
   readonly all: Map<string, string | undefined>
@@ -99,6 +97,9 @@ export function variablesOf(project: Project, service: Value): Environment {
   return { all, ofFiles, secrets: secretsOf(project, service, all) }
 }
 
+export const fitsUserData = (name: string, value: string): boolean =>
+  /^[\w.-]+$/.test(name) && !/[\r\n\0]|\$\{secret\./.test(value)
+
 /**
  * Splits a service's variables between `env` and the user data. Every peer may read `env`, so variables that look
  * secret or come from an env file go into the user data.
@@ -117,10 +118,13 @@ export function environmentOf(
     if (value === undefined || secrets.some(({ variable }) => name === `${variable}_FILE`)) continue
     const isSecret =
       ofFiles.has(name) || SECRET_NAME.test(name) || URL_WITH_LOGIN.test(value) || passwords.has(value)
-    const isLine = /^[\w.-]+$/.test(name) && !/[\r\n\0]|\$\{secret\./.test(value)
-    if (isSecret && isLine) userData.push(`${name}=${value}`)
-    else env.push([name, value])
-    if (isSecret && !isLine) leave(written, `${name} fits no line of user data, so every peer may read it`)
+    if (!isSecret) env.push([name, value])
+    else if (fitsUserData(name, value)) userData.push(`${name}=${value}`)
+    else
+      leave(
+        written,
+        `${name} is left out: it may be private, and fits no line of user data. Give it as a file`,
+      )
   }
   for (const { name, variable } of secrets) {
     userData.push(`${variable}=\${secret.${name}}`)

@@ -71,7 +71,7 @@ export class Storage {
         const files = type === 'text' ? [{ name: '', text: source }] : this.#textsOf(mount)
         const bytes = Buffer.byteLength(JSON.stringify(files ?? ''))
         const isFolder = type === 'bind' && this.#isFolder(mount)
-        const isPublic = files?.some(({ text }) => hasPassword(text)) === false
+        const isPublic = files?.some(({ text }) => hasPassword(text) || LOOKS_PRIVATE.test(text)) === false
         const travels = isPublic && bytes <= room.bytes
         if (travels) room.bytes -= bytes
         else if (type === 'text')

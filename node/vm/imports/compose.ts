@@ -56,6 +56,8 @@ export type Composed = {
   readonly startsLater: boolean
   readonly documents: readonly Keys[]
   readonly leftBehind: readonly LeftBehind[]
+  /** The values that the file has taken from the shell or from `.env`. They must not be printed. */
+  readonly variables: readonly string[]
 }
 
 /** The most active services in one file. A /22 subnet has addresses for that many in a few sites. */
@@ -79,7 +81,8 @@ const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
 export function translateCompose(document: YamlDocument, terms: ComposeTerms): Composed {
   const interpolated = new Map<string, string | undefined>()
   const get = (key: string): string | undefined => interpolated.set(key, terms.variables.get(key)).get(key)
-  const root = new Value({ document, variables: { ...terms.variables, get } })
+  const variables = { ...terms.variables, get }
+  const root = new Value({ document, variables })
   if (root.kind === 'map' && root.at('include').kind !== 'absent') root.at('include').fail(RESOLVE)
   if (root.kind !== 'map' || root.at('services').kind !== 'map')
     root.fail('has no `services`, so it is no Compose file; godwit vm import takes VMs')
@@ -92,7 +95,7 @@ export function translateCompose(document: YamlDocument, terms: ComposeTerms): C
   if (new Set(services.map(([key]) => nameFor(`${name}-${key}`))).size < services.length)
     root.at('services').fail('two of them would get the same name')
   const network = services.length > 1 ? name : undefined
-  const project: Project = { ...terms, name, network, root, leave, after: [] }
+  const project: Project = { ...terms, variables, name, network, root, leave, after: [] }
   const environments = new Map(services.map(([key, service]) => [key, variablesOf(project, service)]))
   const storage = storageOf(project, services, environments)
   const stacks = stacksOf(project, services, [...storage.volumes.values()])
@@ -121,6 +124,7 @@ export function translateCompose(document: YamlDocument, terms: ComposeTerms): C
     startsLater: copies.length > 0,
     documents: [...(network ? [{ network, subnet: terms.subnet ?? subnetFor(name) }] : []), ...specs],
     leftBehind: left,
+    variables: [...interpolated.values()].flatMap((value) => value ?? []),
   }
 }
 

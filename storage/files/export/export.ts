@@ -48,12 +48,13 @@ export async function materialise(
   chunks: ChunkStore,
   path: string,
   { onProgress, signal, standIn }: ExportOptions = {},
+  write = writeWhole<void>,
 ): Promise<Outcome<void>> {
   const hold = chunks.hold()
   try {
     const missing = standIn ? 0 : await countMissing(manifest, chunks)
     if (missing > 0) return failed({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing })
-    await writeWhole(path, async (file) => {
+    await write(path, async (file) => {
       await file.truncate(manifest.bytes)
       await eachChunk(manifest, { signal, onProgress }, async (id, index) => {
         const content = await contentOf(manifest, chunks, id, index, standIn)

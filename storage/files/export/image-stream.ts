@@ -7,7 +7,7 @@ import { chunkAt, chunkCount, dataBytesOf, type Manifest, nextContent } from '..
 import { qcow2Tables } from '../../images/qcow2-layout.ts'
 import { zeroPieces } from '../../zeros.ts'
 import type { Parts } from '../import/byte-stream.ts'
-import { fileFailure, writeWhole } from '../system/durable.ts'
+import { fileFailure, writeForOwner } from '../system/durable.ts'
 import { contentOf, countMissing, type ExportOptions, materialise } from './export.ts'
 import { connectPipe } from '../import/pipe-source.ts'
 
@@ -28,14 +28,15 @@ export async function exportImage(
   const hold = chunks.hold()
   try {
     using pipe = await connectPipe(path, options.signal)
-    if (pipe === undefined && format === 'raw') return await materialise(manifest, chunks, path, options)
+    if (pipe === undefined && format === 'raw')
+      return await materialise(manifest, chunks, path, options, writeForOwner)
     const missing = options.standIn ? 0 : await countMissing(manifest, chunks)
     if (missing > 0) throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing })
     const parts =
       format === 'raw' ? rawParts(manifest, chunks, options) : qcow2Parts(manifest, chunks, options)
     if (pipe !== undefined) await pipe.send(parts)
     else
-      await writeWhole(path, async (file) => {
+      await writeForOwner(path, async (file) => {
         for await (const part of parts) await file.appendFile(part)
       })
     return ok(undefined)

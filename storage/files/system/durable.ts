@@ -43,6 +43,20 @@ export async function writeWhole<T>(
 }
 
 /**
+ * Like `writeWhole`, for a file that only its owner may read. The new file keeps the owner of the one that it replaces,
+ * so that a user can create a file for a peer that runs as root.
+ */
+export async function writeForOwner<T>(path: string, fill: (file: FileHandle) => Promise<T>): Promise<T> {
+  const replaced = await stat(path).catch(() => undefined)
+  const fillOwned = async (file: FileHandle): Promise<T> => {
+    // Only root may give a file away. For another user the file stays that user's.
+    if (replaced !== undefined) await file.chown(replaced.uid, replaced.gid).catch(() => {})
+    return fill(file)
+  }
+  return writeWhole(path, fillOwned, 0o600)
+}
+
+/**
  * Adds `path` to a disk-full error. The error of a write to an open file has no path, and the operator needs to know
  * which disk is full.
  */

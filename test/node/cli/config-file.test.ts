@@ -1,5 +1,5 @@
 /** `init` and `join` keep their options where `up` finds them, and never change a file of the operator. */
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
@@ -29,6 +29,7 @@ test('what was typed is in force without the flags, and the name is not in the f
   const usual = join(folder, 'new/godwit/config.yaml')
   const first = valueOf(await readConfig({ ...NO_FILE, ...typed }, { ...env, GODWIT_STORE_LEVEL: '9' }))
   t.deepEqual(await keepOptions({ ...first, file: undefined }, typed, env, usual), { written: usual })
+  t.is(statSync(usual).mode & 0o777, 0o600)
   const next = valueOf(await readConfig({ config: usual }, env))
   t.deepEqual({ ...next.config, name: 'quay' }, first.config)
   t.is(next.origins['store.level'], `file ${usual}`)
