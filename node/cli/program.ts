@@ -14,6 +14,7 @@ import { enqueue, QUEUE_FLAGS, queueFor } from './queue.ts'
 import { commandLists, optionGroups, overview, pathOf, withExamples } from './help.ts'
 import { failureAsTyped } from './output/hints.ts'
 import { withStartCommand } from './start-command.ts'
+import { checkDestinations } from './input/destinations.ts'
 
 /** The timeout of commands that set no `timeout` of their own. */
 const TIMEOUT = '10s'
@@ -113,6 +114,7 @@ async function perform(session: Session, command: Command, program: Parser): Pro
   if (command.isLocal === true && session.has('watch'))
     usage(`godwit ${command.name} asks no peer, so it takes no --watch`)
   if (command.name === 'help') return help(session, program)
+  checkDestinations(session, command)
   if (command.force !== undefined && session.has('force')) {
     const { agreed, isAtTerminal } = await import('./input/confirmation.ts')
     const { question, risk } = command.force

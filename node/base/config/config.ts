@@ -6,7 +6,7 @@ import { existsSync, readFileSync, statfsSync } from 'node:fs'
 import { availableParallelism, hostname, totalmem } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import type { z } from 'zod'
-import { failureOf } from '../../../protocols/errors.ts'
+import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import { MERGE_AFTER_MIB, MERGE_STEP_MIB, NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { DEFAULT_POOL } from '../../../protocols/pools.ts'
@@ -29,6 +29,7 @@ import {
 import { FEATURE_LEVEL } from '../../../protocols/features.ts'
 import { fileSchema, SCHEMAS } from './config-schema.ts'
 import { lowerFirst } from '../text.ts'
+import { looksRemote, remotePathRefusal } from '../remote-paths.ts'
 
 /**
  * The configuration's values by dotted key. An unset text is empty. An unused address or target is `off`, or `['off']`
@@ -105,6 +106,8 @@ export async function readConfig(
       origins[row.key] = `file ${fleetFile}`
     } else if (inFile !== undefined && file !== undefined) {
       const text = row.kind === 'path' ? resolve(dirname(file), withHome(inFile as string, env)) : inFile
+      const remote = whyRemote(row, inFile, text)
+      if (remote !== undefined) return failed(remote)
       values.set(row.key, text)
       origins[row.key] = `file ${file}`
     } else {
@@ -225,6 +228,8 @@ function typedValue(
   const twice = row.kind === 'labels' && typeof said !== 'boolean' ? keyGivenTwice(said) : undefined
   if (twice !== undefined) return refuse(`${twice} is given twice: a ${row.flag} has one value`)
   const value = fromText(row.kind, said, machine, env)
+  const remote = whyRemote(row, [said].flat().at(-1), value)
+  if (remote !== undefined) return failed(remote)
   const checked = SCHEMAS[row.key].safeParse(value)
   if (!checked.success) return refuse(lowerFirst(checked.error.issues[0]?.message ?? 'is refused'))
   return ok({
@@ -232,6 +237,13 @@ function typedValue(
     written: value,
     origin: `${typed === undefined ? 'env' : 'flag'} ${name}`,
   })
+}
+
+/** Refuses a path that names another machine. A local path of that name counts if it exists, so that its peer still starts. */
+function whyRemote({ key, kind }: ConfigKey, written: unknown, local: unknown): Failure | undefined {
+  if (kind !== 'path' || !looksRemote(String(written)) || existsSync(String(local))) return undefined
+  const { next, why } = remotePathRefusal(String(written), String(local))
+  return { code: 'USAGE', why: `${key}: ${why}`, next }
 }
 
 function fromText(

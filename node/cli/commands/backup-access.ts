@@ -1,5 +1,6 @@
 /** Names and opens the backup repository of a command. */
 import { resolve } from 'node:path'
+import { looksRemote, remotePathRefusal } from '../../base/remote-paths.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { ArgumentRow, OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
@@ -17,19 +18,15 @@ export const ACCESS: readonly OptionRow[] = [
   { flags: '--endpoint <url>', summary: 'server of the bucket, unless it is at AWS (AWS_ENDPOINT_URL)' },
 ]
 
-/**
- * Returns the absolute path or the URL of a backup repository. Any URL is passed on, and the peer refuses all schemes
- * but s3://.
- */
+/** Returns the absolute path or the URL of a backup repository, and refuses the name of a folder on another machine. */
 export function placeOf(session: Session, typed: string): string {
   // An empty argument is refused, because an unset shell variable would otherwise select the current folder.
   if (typed.trim() === '') usage('the place of the backups is empty: name a folder, or s3://bucket/path')
+  if (/^s3:\/\//i.test(typed)) return typed.replace(/^s3/i, 's3').replace(/\/+$/, '')
   const folder = resolve(session.io.cwd, typed)
-  if (/^[\w.@-]{2,}:(?!\/\/)/.test(typed))
-    session.warn([
-      `${typed} means the local folder ${folder}. For another machine, mount its share and name that folder, or use s3://bucket/path`,
-    ])
-  return /^\w+:\/\//.test(typed) ? typed.replace(/^s3/i, 's3').replace(/\/+$/, '') : folder
+  if (!looksRemote(typed)) return folder
+  const { next, why } = remotePathRefusal(typed, folder)
+  return usage(why, `use s3://bucket/path, or ${next}`)
 }
 
 /** Sends the peer the key and the credentials for a repository, and opens it. A new key is printed even with --quiet. */

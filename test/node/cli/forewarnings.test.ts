@@ -46,15 +46,6 @@ test('a dry run refuses an incomplete ISO file', async (t) => {
   t.regex((await run(line)).stderr, /it has 50000 of 81920 bytes/)
 })
 
-test('a repository that is written as for scp causes a warning', async (t) => {
-  t.regex(
-    (await run('vm backup web --to nas:backups --every 1d')).stderr,
-    /nas:backups means the local folder/,
-  )
-  for (const place of ['./nas:backups', 's3://acme/godwit'])
-    t.notRegex((await run(`vm backup web --to ${place} --every 1d`)).stderr, /local folder/)
-})
-
 test('a new schedule says when its first backup starts', async (t) => {
   t.regex((await run('vm backup web --to /nas --every 1d --at 02:30')).stderr, /the first backup starts now/)
 })

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
@@ -312,4 +312,13 @@ test('a peer listens on IPv6 as well, unless the kernel lacks it', async (t) => 
 test('a label with two values is refused', async (t) => {
   const outcome = await read({ config: file(''), label: ['disk=ssd', 'rack=1,disk=hdd'] })
   t.like(outcome, { failure: { why: '--label: disk is given twice: a label has one value' } })
+})
+
+test('a data folder on another machine is refused, unless a local folder has that name already', async (t) => {
+  const config = file('dataDir: nas:godwit\n')
+  const why = 'dataDir: nas:godwit names another machine, to which Godwit does not connect'
+  t.like(await read({ config }), { failure: { why } })
+  t.like(await read({ config: file(''), 'data-dir': 'nas:godwit' }), { failure: { why } })
+  mkdirSync(join(folder, 'nas:godwit'))
+  t.like(await read({ config }), { value: { config: { dataDir: join(folder, 'nas:godwit') } } })
 })
