@@ -179,6 +179,13 @@ type Attached = Pick<Point, keyof typeof ATTACHMENTS>
 export const attachedTo = (from: Attached): Attached =>
   Object.fromEntries(Object.entries(from).filter(([key, image]) => key in ATTACHMENTS && image !== undefined))
 
+/**
+ * Whether the VM was off when the point was made. The points that a restore or a move leaves behind are always made
+ * from disks at rest, and so tell nothing about the VM.
+ */
+export const wasOff = ({ cause, guest }: { readonly cause: string; readonly guest: string }): boolean =>
+  guest === 'off' && ['backup', 'schedule', 'snapshot'].includes(cause)
+
 /** Removes the saved memory, so that the guest boots instead of resuming. */
 export function withoutMemory<T extends Attached>(from: T): Omit<T, 'memory'> {
   return Object.fromEntries(Object.entries(from).filter(([key]) => key !== 'memory')) as T

@@ -6,7 +6,7 @@ import { isPostdated } from '../../protocols/dates.ts'
 import { listed } from '../base/text.ts'
 import { stopOrder } from '../reconcile/stop-order.ts'
 import type { BackupView } from '../rpc/operations/backups.ts'
-import { machineOf } from '../vm/twins.ts'
+import { isSameMachine, machineOf } from '../vm/twins.ts'
 import { VM } from './commands/arguments.ts'
 import { runJob } from './commands/job.ts'
 import { agreed } from './input/confirmation.ts'
@@ -37,6 +37,7 @@ export async function restoreAll(
   const names = wanted.map((each) => (each.site ? `${each.site}/${each.name}` : each.name))
   if (!(await agreed(session, `Bring back those of ${listed(names)} that the mesh lacks?`))) return 1
 
+  const present = new Set((await session.get('vm.list')).map(({ id }) => machineOf(id)))
   const restore = async (each: Session): Promise<number> => {
     const backup = wanted.find(({ vm }) => vm === each.word('vm')) as BackupView
     const namesakes = last.filter(({ name }) => name === backup.name).map(({ vm }) => vm)
@@ -44,6 +45,12 @@ export async function restoreAll(
       usage(
         `the backups of ${backup.vm} record no site, and several VMs are named ${backup.name}: ${listed(namesakes)}`,
         `godwit backup restore ${path} ${backup.vm} --to SITE`,
+      )
+    const twins = wanted.filter(({ vm }) => isSameMachine(vm, backup.vm))
+    if (twins.length > 1 && !present.has(machineOf(backup.vm)))
+      usage(
+        `${listed(twins.map(({ name, site: at }) => `${at}/${name}`))} are one machine, and the backups do not tell which of them you have kept`,
+        `godwit backup restore ${path} ${backup.vm}, if it is ${backup.site}/${backup.name}`,
       )
     return runJob(each, 'backup.restore', { path, name: backup.vm, ...terms, ifGone: true })
   }
@@ -53,11 +60,23 @@ export async function restoreAll(
   return exit === 0 && lost.length > 0 ? PARTIAL : exit
 }
 
-/** Returns the newest backup of each machine, unless a later VM has taken its name at its site. `backups` has the oldest first. */
+/**
+ * Returns the newest backup of each VM, unless a later VM has taken its name at its site. A VM that came back from a
+ * backup counts as the same VM. A fork under another name or at another site does not, because it may have been an
+ * experiment. `backups` has the oldest first.
+ */
 function lastOfEach(backups: readonly BackupView[]): BackupView[] {
-  const machines = [...Map.groupBy(backups, ({ vm }) => machineOf(vm)).values()].map((own) => ({
+  const order = new Map(backups.map((each, at) => [each, at]))
+  const lines: BackupView[][] = []
+  for (const own of Map.groupBy(backups, ({ vm }) => vm).values()) {
+    const first = own[0] as BackupView
+    const before = lines.find((line) => isContinuedBy(line.at(-1) as BackupView, first))
+    if (before === undefined) lines.push(own)
+    else before.push(...own)
+  }
+  const machines = lines.map((own) => ({
     since: backups.indexOf(own[0] as BackupView),
-    last: own.at(-1) as BackupView,
+    last: backups[Math.max(...own.map((each) => order.get(each) ?? 0))] as BackupView,
   }))
   const byName = Map.groupBy(machines, ({ last }) => `${last.site}/${last.name}`)
   return [...byName.values()].flatMap((namesakes) =>
@@ -66,6 +85,9 @@ function lastOfEach(backups: readonly BackupView[]): BackupView[] {
       .filter((last) => !last.site || !namesakes.some(({ since }) => since > backups.indexOf(last))),
   )
 }
+
+const isContinuedBy = (last: BackupView, next: BackupView): boolean =>
+  isSameMachine(last.vm, next.vm) && last.name === next.name && [next.site, ''].includes(last.site)
 
 /**
  * Orders the VMs with their dependencies first. A restored VM would lose its dependency on a VM that is not restored

@@ -8,6 +8,7 @@
  *   site-TTTTTTTTTT MMMMMMMMMM RRRRRR    the time of creation; 50 random bits of the machine; 30 random bits of the VM
  */
 import type { VmId } from '../../protocols/ids.ts'
+import { msOfUlid } from '../base/ulid.ts'
 
 const TIME_START = 9
 const MACHINE_START = 19
@@ -20,6 +21,8 @@ const MACHINE_END = 29
 export const machineOf = (vm: VmId): string => vm.slice(MACHINE_START, MACHINE_END)
 
 export const isSameMachine = (one: VmId, other: VmId): boolean => machineOf(one) === machineOf(other)
+
+export const createdMsOf = (vm: VmId): number => msOfUlid(vm.slice(TIME_START))
 
 export const isCreatedAfter = (one: VmId, other: VmId): boolean =>
   one.slice(TIME_START, MACHINE_START) > other.slice(TIME_START, MACHINE_START)

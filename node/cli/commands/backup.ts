@@ -109,7 +109,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
         complete: 'site',
       },
       { flags: '--force', summary: 'create it although a silent site may still run it' },
-      { flags: '--no-start', summary: 'leave a new VM off' },
+      { flags: '--no-start', summary: 'leave a new VM off, also if it ran when the backup was made' },
       ...ACCESS,
     ],
     destroys: { what: 'the present state of a VM that the mesh has, unless --as or --all is given' },
@@ -321,7 +321,7 @@ async function restoreBackup(session: Session): Promise<number> {
     as: session.text('as'),
     to: session.text('to'),
     force: session.has('force'),
-    start: session.values['start'] !== false,
+    start: session.values['start'] === false ? false : undefined,
   }
   const isAll = session.has('all')
   if (isAll === (session.words['vm'] !== undefined))

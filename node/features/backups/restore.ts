@@ -41,7 +41,7 @@ function* restore(
   context: Context,
   { method, params }: Call<Params<'backup.restore'>>,
 ): Routine<{ job: string }> {
-  const { as, ifGone, path, start } = params
+  const { as, ifGone, path, start = true } = params
   const chosen = yield* findBackup(context, params)
   const { point } = chosen.backup
   const subject = { name: point.name, site: chosen.site }

@@ -3,7 +3,7 @@
  * means that it has the same machine identity (node/vm/twins.ts).
  */
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import type { Point } from '../../../protocols/points.ts'
+import { type Point, wasOff } from '../../../protocols/points.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { macOf } from '../../vm/mac.ts'
 import { networkConfig } from '../../drivers/network/network-config.ts'
@@ -31,7 +31,7 @@ export function* reviveAt(
   job: Job,
   point: Point,
   site: Site,
-  { ifGone, start, to }: Params<'backup.restore'>,
+  { ifGone, start = !wasOff(point), to }: Params<'backup.restore'>,
 ): Routine<JobResult> {
   const { identity } = context.config
   if (site.id === identity.site) return yield* reviveHere(context, job, point, start)
@@ -69,6 +69,7 @@ function* reviveHere(context: Context, job: Job, point: Point, start: boolean): 
     id,
     vmSite: context.config.identity.siteName,
     on,
+    ...(!start && { state: 'stopped' }),
     ...(renamed && { renamed }),
     ...(dropped.length > 0 && { without: dropped.join(', ') }),
   }

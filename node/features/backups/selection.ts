@@ -3,7 +3,8 @@
  * name and site in its newest backup. VMs that held the same name in succession, in the same site and project, count as
  * one VM.
  *
- * Invariant: `site/name` never means a backup of another site's VM, nor one whose site is unknown.
+ * Invariant: `site/name` never means a backup of another site's VM, nor one whose site is unknown. The name of an
+ * existing VM never means a backup of a fork that was made from it.
  */
 import { CLOCK_SET_MS, CLOCK_SLACK_MS, isPostdated } from '../../../protocols/dates.ts'
 import { siteIdOfVm, type VmId } from '../../../protocols/ids.ts'
@@ -18,7 +19,7 @@ import type { Choice } from '../../rpc/operations/points.ts'
 import { projectOf } from '../../state/projects.ts'
 import { CHOICES_MAX, findVm, fullNameOf, homeNameOf, reportedVms, splitName } from '../../toolkit/lookup.ts'
 import { searchVm } from '../../toolkit/resolver.ts'
-import { isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
+import { createdMsOf, isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
 import { choose } from '../points/catalog.ts'
 import { ambiguousDates } from '../points/choice-by-date.ts'
 import { repositoryAt } from './repository.ts'
@@ -137,11 +138,9 @@ function ofNamedVm(
 export function* chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Routine<Backup> {
   const present = yield* presentVm(context, all, asked.name)
   const found = ofNamedVm(context, all, asked, present)
-  // The backups of the VM that currently has the name are preferred. A restored VM may have older backups than a
-  // since-deleted VM of the same name.
-  const own = found.filter(({ point }) => present !== undefined && isSameMachine(point.vm, present.id))
   const isNewest = asked.point === undefined && asked.atMs === undefined
-  const candidates = isNewest && own.length > 0 ? own : found
+  const isOfPresent = present !== undefined && asked.point === undefined
+  const candidates = isOfPresent ? historyOf(context, all, found, present, asked) : found
   const points = candidates.map(({ point }) => ({ ...point, bytes: 0, role: 'backup', holders: [] }))
   const nowMs = context.observation.time().latestMs
   if (isNewest) checkNewest(candidates, nowMs)
@@ -149,6 +148,42 @@ export function* chooseBackup(context: Context, all: readonly Backup[], asked: A
   if (chosen.ok) return found.find(({ point }) => point.id === chosen.value.id) as Backup
   const { failure } = chosen
   refuse(failure.code === 'NO_POINT' ? { ...failure, place: asked.path } : failure)
+}
+
+/**
+ * Returns those of the backups `found` that hold a state of the VM `present`. Without a time in the request, these are
+ * its own if it has any: a deleted fork, or a deleted VM of the same name, may have newer ones.
+ */
+function historyOf(
+  context: Context,
+  all: readonly Backup[],
+  found: readonly Backup[],
+  present: FoundVm,
+  { atMs, name, path }: Asked,
+): readonly Backup[] {
+  const own = found.filter(({ point }) => point.vm === present.id)
+  if (atMs === undefined && own.length > 0) return own
+  const twins = savedVms(context, all).filter(
+    (vm) => isSameMachine(vm.id, present.id) && vm.id !== present.id && found.includes(vm.newest),
+  )
+  const earlier = twins.filter((vm) => isEarlierSelf(vm, present))
+  const namesakes = earlier.filter((vm) => vm.name === present.name && vm.site === present.site)
+  // A backup does not record from which twin its VM was made, so twins that differ in name or site are in doubt.
+  if (own.length === 0 && namesakes.length === 0 && new Set(earlier.map(fullNameOf)).size > 1)
+    refuseIndistinct(name, path, earlier)
+  // An earlier twin may have run on after the VM was made from it.
+  const inherited =
+    namesakes.length > 0
+      ? backupsIn(all, namesakes)
+      : backupsIn(all, earlier).filter(({ point }) => point.atMs <= createdMsOf(present.id))
+  // A time may also lie before the VM, when an unrelated VM had its name.
+  const unrelated =
+    atMs === undefined ? [] : found.filter(({ point }) => !isSameMachine(point.vm, present.id))
+  const before = new Set([...inherited, ...unrelated])
+  const end = own[0] === undefined ? found.length : found.indexOf(own[0])
+  const history = [...found.slice(0, end).filter((each) => before.has(each)), ...own]
+  if (history.length > 0) return history
+  return twins.length > 0 ? refuseIndistinct(name, path, twins) : found
 }
 
 /** Fails if the last backup has no recorded position, and its date leaves open whether another backup is newer. */
@@ -227,13 +262,11 @@ const wasNamesakeElsewhere = (vm: Saved, name: string, vms: readonly Saved[]): b
 
 /**
  * Returns whether `vm` is the present VM, or a VM that the present VM has replaced as its fork (a new VM in place of a
- * lost one) or restored backup. A later fork at another site does not count, since a cut-off site does not know that
- * the fork exists.
+ * lost one) or restored backup. A later twin does not count, because it is a fork of the present VM.
  */
-function isEarlierSelf(vm: Saved, present: FoundVm): boolean {
-  const isForkElsewhere = vm.site !== present.site && isCreatedAfter(vm.id, present.id)
-  return vm.id === present.id || (!vm.exists && !isForkElsewhere && isSameMachine(vm.id, present.id))
-}
+const isEarlierSelf = (vm: Saved, present: FoundVm): boolean =>
+  vm.id === present.id ||
+  (!vm.exists && !isCreatedAfter(vm.id, present.id) && isSameMachine(vm.id, present.id))
 
 function isSuccession(all: readonly Backup[], vms: readonly Saved[]): boolean {
   // If a VM's site is unknown, the id of the site that created it is used. The VM's id contains that id, but not the

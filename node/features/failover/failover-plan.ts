@@ -16,7 +16,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { SITE_TAKE_OVERDUE_MS, TAKE_MS } from '../../../protocols/limits.ts'
 import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { comparePoints, type Point } from '../../../protocols/points.ts'
+import { comparePoints, type Point, wasOff } from '../../../protocols/points.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { boundTo, type Circumstances, placeMember } from '../../placement/groups.ts'
 import { requestOf } from '../../placement/hosts.ts'
@@ -187,7 +187,7 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
     as: order.as ?? name,
     to: uniqueNameOf(context, toId),
     toId,
-    start: vm?.start ?? true,
+    start: vm?.start ?? !wasOff(source),
     point: viewing(context, catalog)(source),
     isCopy: source.copyOf !== undefined,
     ...(survivor && { recoversAt: survivor.peer }),

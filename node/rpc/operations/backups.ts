@@ -43,7 +43,7 @@ const endpoint = z
 
 const restoreOrder = ofVm.extend({
   as: z.string().max(256).optional(),
-  start: z.boolean().default(true),
+  start: z.boolean().optional().describe('when absent a copy starts, and a VM that is gone starts if it ran'),
   to: typedName.optional().describe('the site at which a VM that is gone comes back, instead of its own'),
   force: flag.describe('also while a site that may have the VM is silent'),
   ifGone: flag.describe('leave a VM alone that the mesh has'),

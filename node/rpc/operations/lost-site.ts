@@ -114,7 +114,7 @@ export const LOST_SITE_QUESTIONS = {
     answer: z.object({
       answers: z.string().max(256).describe('a peer of the site that has just answered; empty if none'),
       silentMs: z.number().nullable(),
-      replicas: vms({ atMs: z.number() }),
+      replicas: vms({ atMs: z.number(), isOff: z.boolean().optional() }),
       log: z
         .object({ generation: z.number(), index: z.number(), vms: vms({ start: z.boolean() }) })
         .optional(),

@@ -5,6 +5,7 @@
 import { misdated } from '../../../../protocols/dates.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { SITE_VMS_MAX, WATCH_MS } from '../../../../protocols/limits.ts'
+import { wasOff } from '../../../../protocols/points.ts'
 import { attempt, firstOf, parallel, type Routine } from '../../../base/routine.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import { homeOf, peersOfSite } from '../../../state/mesh.ts'
@@ -88,7 +89,9 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
   const copy = copies.all().find(({ name }) => name === `site/${state.sites[site]?.name}`)
   const replicas = points.holdings.vms().flatMap((id) => {
     const point = points.holdings.of(id).findLast(({ role }) => role === 'replica')?.point
-    return point && homeOf(state, id).site === site ? [{ id, name: point.name, atMs: point.atMs }] : []
+    return point && homeOf(state, id).site === site
+      ? [{ id, name: point.name, atMs: point.atMs, isOff: wasOff(point) }]
+      : []
   })
   const vms = Object.values(copy?.state.vms ?? {})
     .filter(({ deleting }) => !deleting)
@@ -152,11 +155,18 @@ function vmsOf(
   const names = new Set([...listed.values()].map(({ name }) => name))
   const doubted = misdated(replicas.toReversed(), context.observation.time().latestMs)
   const byName = Map.groupBy(replicas, ({ name }) => name)
-  for (const { id, name } of replicas) {
+  for (const { id, isOff, name } of replicas) {
     if (vms.has(id)) continue
     const named = byName.get(name) ?? []
     const isAmbiguous = named.some((each) => each.id !== id) && named.some((each) => doubted.has(each))
-    vms.set(id, { id, name, start: true, hasReplica: true, isGone: isListed || names.has(name), isAmbiguous })
+    vms.set(id, {
+      id,
+      name,
+      start: !isOff,
+      hasReplica: true,
+      isGone: isListed || names.has(name),
+      isAmbiguous,
+    })
     if (!isAmbiguous) names.add(name)
   }
   return { isListed, vms: [...vms.values()].filter(({ id }) => homeOf(state, id).site === site) }
