@@ -8,6 +8,7 @@ import { isSynchronous } from '../vm/protection.ts'
 import type { Protection } from '../vm/spec-protection.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Host, Logs } from './request.ts'
+import { ruleInForce } from '../vm/rule-kinds.ts'
 
 /** The penalty for the host that holds a VM's replicas: ten times the difference between an empty and a full host. */
 export const HOLDER_POINTS = -1_000
@@ -20,7 +21,8 @@ const ruleOfSite = derived(({ site }: Logs) => JSON.parse(site.protect ?? '{}') 
  */
 export function holdsReplicas({ id, logs, name }: Host, spec: string | undefined): boolean {
   if (logs === undefined || spec === undefined) return false
-  const rule = (spec.includes('"protect"') ? specOf({ spec }).protect : undefined) ?? ruleOfSite(logs)
+  const own = spec.includes('"protect"') ? specOf({ spec }).protect : undefined
+  const rule = ruleInForce(own, ruleOfSite(logs))
   if (rule.replicas === undefined || isSynchronous(rule)) return false
   const { mesh } = logs
   const fullName = `${mesh.sites[mesh.peers[id]?.site ?? '']?.name}/${name}`

@@ -11,6 +11,7 @@ import { isWitness, type SiteState } from './site.ts'
 import { fullName } from './peer-names.ts'
 import { hasRole } from './site-rights.ts'
 import type { Protection } from '../vm/spec-protection.ts'
+import type { IsNear } from '../vm/rule-kinds.ts'
 
 /**
  * The location of a VM. `host` is absent for a site's rule, and for a VM that is not placed yet. `hosts` are the site's
@@ -62,6 +63,14 @@ export function peersNamed(mesh: MeshState, target: string, site: string): PeerI
   const near = all.filter((id) => mesh.peers[id]?.site === site)
   return near.length > 0 ? near : all
 }
+
+/** Returns the test of whether a target names peers of the site `site` itself. */
+export const nearTo =
+  (mesh: MeshState, site: string): IsNear =>
+  (target) => {
+    const peers = peersNamed(mesh, target, site)
+    return peers.length > 0 && peers.every((peer) => mesh.peers[peer]?.site === site)
+  }
 
 /** Returns the id of the one site that a target names in a rule of the site `site`, or whose peer it names. */
 export function siteOfTarget(mesh: MeshState, target: string, site: string): string | undefined {

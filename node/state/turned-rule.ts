@@ -14,13 +14,14 @@
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { REPLICA_TARGETS_MAX } from '../../protocols/limits.ts'
 import { DEFAULT_RPO, isSynchronous, rpoMsOf } from '../vm/protection.ts'
+import { ruleInForce } from '../vm/rule-kinds.ts'
 import { siteRule } from '../vm/site-rule.ts'
 import { protection, type Protection } from '../vm/spec-protection.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Anchor, FormerHome } from './former-homes.ts'
 import { type MeshState, peersOfSite } from './mesh.ts'
 import { fullName } from './peer-names.ts'
-import { peersNamed, siteOfTarget } from './replica-targets.ts'
+import { nearTo, peersNamed, siteOfTarget } from './replica-targets.ts'
 import { isLimited } from './site-rights.ts'
 import { isWitness, type SiteState } from './site.ts'
 
@@ -41,13 +42,13 @@ export type Turned = {
   readonly heir?: string
 }
 
-/**
- * Returns a VM's rule before it is turned round: its own rule, or else its site's rule together with the replicas that
- * the VM had by the rule of its former site.
- */
-export function writtenRule({ mesh, site, state }: SiteInMesh, vm: RuledVm): Protection {
-  const own = specOf(vm).protect
-  if (own !== undefined) return own
+/** Returns a VM's rule in force before it is turned round. */
+export function writtenRule(place: SiteInMesh, vm: RuledVm): Protection {
+  return ruleInForce(specOf(vm).protect, defaultRule(place, vm), nearTo(place.mesh, place.site))
+}
+
+/** Returns the rule of a VM's site, together with the replicas that the VM had by the rule of its former site. */
+export function defaultRule({ mesh, site, state }: SiteInMesh, vm: RuledVm): Protection {
   const here = siteRule(state.protect)
   const anchor = mesh.formerHomes?.[idOf(vm)]?.anchor
   if (anchor?.isDefault !== true || anchor.site === site) return here

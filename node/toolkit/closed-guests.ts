@@ -13,6 +13,7 @@ import { siteRule } from '../vm/site-rule.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { isMethod, OPERATIONS } from '../rpc/operations.ts'
 import { hasChecks } from '../rpc/roles.ts'
+import { ruleInForce } from '../vm/rule-kinds.ts'
 
 export type Asked = {
   /** The peer that sent the request, or that admitted the operator who did. */
@@ -59,7 +60,7 @@ export const takesChecks = ({ agreement, config }: Context, vm: VmId): boolean =
 export function isWriterOf(context: Context, vm: VmId, peer: PeerId): boolean {
   const { protect, vms } = context.agreement.site.state
   const record = vms[vm]
-  const rule = record && (specOf(record).protect ?? siteRule(protect))
+  const rule = record && ruleInForce(specOf(record).protect, siteRule(protect))
   return rule?.backups?.some(({ via }) => meansPeer(context, via, peer)) === true
 }
 

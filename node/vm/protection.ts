@@ -23,6 +23,9 @@ export const RPO_MS_MIN = 2 * EVERY_MS_MIN
  */
 const BETWEEN_KEEP_MS = UNIT_MS.h
 
+/** The kinds of protection, which are set, ended and inherited separately (rule-kinds.ts). */
+export const KINDS = ['points', 'replicas', 'standby', 'backups'] as const
+
 type Rule = {
   readonly every?: string | undefined
   readonly rpo?: string | undefined

@@ -10,11 +10,13 @@ import {
   PLACEMENT,
   POINTS,
   RUNTIMES,
+  SAFE_DEFAULTS,
   SITE_FAILOVER,
   SITE_RIGHTS,
   STACKS,
 } from '../../protocols/features.ts'
 import { isSynchronous } from './protection.ts'
+import { saysWhatItInherits } from './rule-kinds.ts'
 import type { Protection } from './spec-protection.ts'
 import type { NewSpec } from './spec.ts'
 import { hardwareKeys } from './hardware.ts'
@@ -52,6 +54,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [FAST_DISKS, ({ machine = 1, pluggedCpus }) => machine >= 5 || pluggedCpus !== undefined],
   [OWNED_FACTS, ({ disks, removedDisks = [] }) => [...disks, ...removedDisks].some(({ ejected }) => ejected)],
   [SITE_FAILOVER, ({ failover }) => failover === 'site'],
+  [SAFE_DEFAULTS, ({ protect }) => saysWhatItInherits(protect)],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

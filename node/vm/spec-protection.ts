@@ -7,6 +7,7 @@ import {
   DEFAULT_KEEP,
   DEFAULT_RPO,
   EVERY_MS_MIN,
+  KINDS,
   parseKeep,
   parseSpan,
   RPO_MS_MIN,
@@ -113,12 +114,45 @@ export const protection = z.strictObject({
 
 export type Protection = z.infer<typeof protection>
 
+/** The rule in a VM's spec, which may take kinds of protection from its site's rule (rule-kinds.ts). */
+export const ownProtection = protection.extend({
+  inherit: z
+    .boolean()
+    .optional()
+    .describe(
+      "true: each kind that this rule does not set comes from the site's rule; false: none does. Absent is like false, and `status` reports what the VM misses",
+    ),
+  without: z
+    .array(
+      z
+        .string()
+        .refine(
+          (text) => KINDS.some((kind) => kind === text) || backupPlace.safeParse(text).success,
+          `write ${KINDS.join(', ')}, or the repository of a backup`,
+        ),
+    )
+    .max(KINDS.length + 2 * BACKUP_RULES_MAX)
+    .optional()
+    .describe(`what the VM does not take from the site's rule: ${KINDS.join(', ')}, or a repository`),
+})
+
+export type OwnProtection = z.infer<typeof ownProtection>
+
 const word = z.string()
 
 /** A change of a VM's protection rule (rule-changes.ts). Its values are checked as a part of the changed spec. */
 export const ruleChange = z.strictObject({
-  changes: z.record(word.max(64), z.unknown()).optional().describe('merge patch for the rule in force'),
-  reset: z.enum(['off', 'default']).optional().describe("off: an empty rule; default: the site's"),
+  changes: z
+    .record(word.max(64), z.unknown())
+    .optional()
+    .describe(
+      'merge patch for the rule in force; null for `every`, `replicas` or `rpo` ends that kind alone',
+    ),
+  reset: z
+    .enum(['off', 'default'])
+    .optional()
+    .describe("off: no protection of any kind; default: the site's rule, and the VM's own backups"),
+  inherit: z.boolean().optional().describe('as in the spec; true also empties `without`'),
   failover: word.optional().describe('as in the spec'),
   addBackup: z
     .strictObject({ to: word, via: word, every: word, at: word, keep: word, drill: word, check: word })

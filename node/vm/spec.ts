@@ -28,7 +28,7 @@ import {
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL } from './cpu-levels.ts'
 import { disk, nic, plainName } from './spec-devices.ts'
 import { SPEC_OPTIONS, type SpecOption, type ValueOf, wordsOf } from './spec-options.ts'
-import { protection } from './spec-protection.ts'
+import { ownProtection } from './spec-protection.ts'
 import { health } from './spec-health.ts'
 import { placement } from './spec-placement.ts'
 import { RESERVED_TAGS } from '../../protocols/networks.ts'
@@ -201,10 +201,10 @@ export const storedSpec = z.strictObject({
         'site: besides, the holder of its replica at another site starts it when its site is lost; it is frozen 30 s after its site is cut off',
     ),
   health: health.optional().describe('checks of the guest; a VM that keeps failing them is restarted'),
-  protect: protection
+  protect: ownProtection
     .optional()
     .describe(
-      "recovery points: how often they are made, and how long they stay; the site's rule when absent",
+      "recovery points, replicas, a standby and backups; the site's rule when absent, and with `inherit` for the kinds that it does not set",
     ),
   applied: z
     .record(z.string().max(32), z.string().max(16))

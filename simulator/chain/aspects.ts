@@ -23,7 +23,9 @@ export function aspectsOf({ host, record, spec }: Described): Aspects {
     tags = [],
     ...others
   } = spec
-  const { backups = [], ...rule } = protect ?? {}
+  const { backups = [], remoteRpo, rpo, ...written } = protect ?? {}
+  // The standby and the age limit of the replicas share the key `rpo`, and are separate aspects.
+  const rule = { ...written, standby: rpo === '0' ? 'yes' : '', age: rpo === '0' ? remoteRpo : rpo }
   const entries: [string, unknown][] = [
     ...Object.entries({
       ...others,

@@ -176,14 +176,19 @@ export const ON_A_VM: readonly Row[] = [
   [
     1.5,
     (d) =>
-      `vm protect ${d.name} --replica ${d.dice.pick([neighbour(d), neighbour(d), anySite(d)])} --rpo 45s --failover manual`,
+      `vm protect ${d.name} --replica ${d.dice.pick([neighbour(d), neighbour(d), anySite(d)])} --rpo 45s --failover manual --no-standby`,
   ],
   [
     2.5,
     (d) =>
       `vm protect ${d.name} --rpo 0 --failover ${d.dice.pick(['automatic', 'automatic', 'manual'])} --detach`,
   ],
-  [0.3, (d) => `vm protect ${d.name} --off`],
+  [0.4, (d) => `vm protect ${d.name} --replica ${OFFICE} --rpo 45s --detach`],
+  [0.3, (d) => `vm protect ${d.name} --none`],
+  [
+    0.6,
+    (d) => `vm protect ${d.name} ${d.dice.pick(['--off', '--no-replicas', '--no-standby', '--inherit'])}`,
+  ],
   [1, (d) => d.at.terms.site === OFFICE && `vm replica delete ${d.name} --yes`],
   [3, (d) => `vm backup ${d.name} --to ${place(d)} --plain`],
   [

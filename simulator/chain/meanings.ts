@@ -76,6 +76,10 @@ const balanced = ({ flag }: Args): Meaning => ({
   isLasting: true,
 })
 
+/** Matches these aspects of a VM's protection rule, and what the rule inherits, which any change of it may state. */
+const ofRule = (...keys: string[]): RegExp =>
+  new RegExp(`^protect\\.(${['inherit', 'without', ...keys].join('|')})$`)
+
 /** The effect of each flag of `vm set` and `vm protect`. */
 const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>> = {
   cpus: (cpus) => ({ sets: { cpus } }),
@@ -96,12 +100,21 @@ const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>>
   'remove-disk': (slot) => ({ touches: DISKS, destroys: new RegExp(`^disk ${slot}$`) }),
   volume: (volume) => ({ sets: { [`volume ${volume.split(':')[0]}`]: 'yes' } }),
   'remove-volume': (volume) => ({ sets: { [`volume ${volume}`]: '' } }),
-  every: (every) => ({ sets: { 'protect.every': every } }),
-  rpo: (rpo) => ({ sets: { 'protect.rpo': rpo === 'off' ? '' : rpo }, touches: /^(protect\.|failover)/ }),
-  replica: () => ({ touches: /^protect\./ }),
-  'no-replicas': () => ({ touches: /^protect\./ }),
+  every: (every) => ({ sets: { 'protect.every': every }, touches: ofRule('keep') }),
+  keep: (keep) => ({ sets: { 'protect.keep': keep }, touches: ofRule() }),
+  off: () => ({ sets: { 'protect.every': '' }, touches: ofRule('keep') }),
+  rpo(rpo) {
+    if (rpo !== '0' && rpo !== 'off') return { sets: { 'protect.age': rpo }, touches: ofRule('replicas') }
+    return { sets: { 'protect.standby': rpo === '0' ? 'yes' : '' }, touches: ofRule() }
+  },
+  replica: () => ({ touches: ofRule('replicas', 'age') }),
+  'remote-rpo': (rpo) => ({ sets: { 'protect.age': rpo }, touches: ofRule('replicas') }),
+  'no-replicas': () => ({ sets: { 'protect.replicas': '' }, touches: ofRule('age') }),
+  'no-standby': () => ({ sets: { 'protect.standby': '' }, touches: ofRule() }),
+  inherit: () => ({ touches: ofRule() }),
+  default: () => ({ touches: /^protect\./ }),
+  none: () => ({ touches: /^(protect\.|backup )/ }),
   failover: (failover) => ({ sets: { failover } }),
-  off: () => ({ touches: /^(protect\.|failover|backup )/ }),
 }
 
 function changed(args: Args): Meaning {
@@ -109,10 +122,15 @@ function changed(args: Args): Meaning {
     const value = args.flag(name)
     return value === undefined ? [] : meaning(value)
   })
-  return parts.reduce<Meaning>((all, part) => ({ ...part, ...all, sets: { ...all.sets, ...part.sets } }), {
-    about: first(args),
-    isLasting: args.flag('queue') !== undefined,
-  })
+  const all = parts.reduce<Meaning>(
+    (sum, part) => ({ ...part, ...sum, sets: { ...sum.sets, ...part.sets } }),
+    {
+      about: first(args),
+      isLasting: args.flag('queue') !== undefined,
+    },
+  )
+  const touched = parts.flatMap(({ touches }) => touches?.source ?? [])
+  return touched.length === 0 ? all : { ...all, touches: new RegExp(touched.join('|')) }
 }
 
 const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
@@ -149,11 +167,9 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
   'vm replica delete': (args) => ({ about: first(args) }),
   'vm backup': ({ flag, rest }) => {
     const every = flag('off') ?? flag('every')
-    // `protect.every` may change too, because a VM that followed its site's protection rule gets its own copy of that
-    // rule.
     return {
       about: rest,
-      ...(every !== undefined && { sets: { [`backup ${flag('to')}`]: every }, touches: /^protect\.every/ }),
+      ...(every !== undefined && { sets: { [`backup ${flag('to')}`]: every }, touches: ofRule() }),
     }
   },
   'backup restore': (args) => restore(args.rest.slice(1), args),

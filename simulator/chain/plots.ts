@@ -79,8 +79,10 @@ export async function playPlot(stage: Stage, losesSite: boolean): Promise<void> 
 
 const PROTECTIONS: Readonly<Record<Exclude<Protection, 'none'>, (stage: Stage) => string>> = {
   snapshot: ({ name }) => `vm snapshot create ${name} ${SNAPSHOT}`,
-  replica: ({ name, vm }) => `vm protect ${name} --replica ${vm().site} --rpo 2m --failover manual`,
-  'far-replica': ({ name }) => `vm protect ${name} --replica ${OFFICE} --rpo 2m --failover manual`,
+  replica: ({ name, vm }) =>
+    `vm protect ${name} --replica ${vm().site} --rpo 2m --failover manual --no-standby`,
+  'far-replica': ({ name }) =>
+    `vm protect ${name} --replica ${OFFICE} --rpo 2m --failover manual --no-standby`,
   copy: ({ name }) => `vm protect ${name} --rpo 0 --failover manual --detach`,
   armed: ({ name }) => `vm protect ${name} --rpo 0 --failover automatic --detach`,
   'site-armed': ({ name }) => `vm protect ${name} --replica ${OFFICE} --rpo 30s --failover site --detach`,

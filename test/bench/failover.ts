@@ -63,7 +63,7 @@ const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
         paired.push(await writeMs(site))
         print(`alone ${alone.at(-1)?.toFixed(2)} ms, paired ${paired.at(-1)?.toFixed(2)} ms`)
         await site.type(host, `vm set ${VM} --failover manual`)
-        await site.type(host, `vm protect ${VM} --off`)
+        await site.type(host, `vm protect ${VM} --none`)
         await until('the copy to end', async () => (await site.view(host))?.copy === undefined)
       }
       const without = quantile(alone, 0.5)

@@ -33,6 +33,7 @@ import {
   without,
 } from './request.ts'
 import { ofSpec } from './image-checks.ts'
+import { ruleInForce } from '../../vm/rule-kinds.ts'
 
 type Named = { name: string }
 
@@ -81,11 +82,10 @@ function* checkChange(
 ): Routine {
   const changed = must(changeSpec(spec, changes))
   checkSpec(request, changed, shown.site, { ...spec, protect })
-  const isDropped = (rule: object): boolean =>
-    !changed.protect?.backups?.some((each) => isDeepStrictEqual(each, rule))
-  // Backup rules may not be dropped. A VM without a protection rule of its own keeps its site's rule, and so drops
-  // nothing.
-  if ((changed.protect ?? spec.protect) !== undefined && protect?.backups?.some(isDropped))
+  // Backup rules may not be dropped, whether they are the VM's own or come from its site's rule.
+  const ofSite = protect?.backups?.filter(({ to }) => !spec.protect?.backups?.some((own) => own.to === to))
+  const { backups: kept = [] } = ruleInForce(changed.protect, { backups: ofSite })
+  if (protect?.backups?.some((rule) => !kept.some((each) => isDeepStrictEqual(each, rule))))
     deny(request, 'a rule for backups stays with the VM')
   yield* ofSpec({ ...request, params: { spec: changed, site: shown.site } }, spec)
 }

@@ -197,7 +197,7 @@ export async function create(
   const startIt = session.values['start'] !== false
   const dryRun = session.has('dryRun')
   let begun = 0
-  const extendsRule = (session.text('rpo') !== undefined && (await mayBeAway(session))) || undefined
+  const extendsRule = session.text('rpo') !== undefined || undefined
   const order = {
     start: startIt,
     dryRun,
@@ -403,16 +403,6 @@ async function withUserDataOf(session: Session, spec: NewSpec, shown: string | u
   }
 }
 
-/**
- * Returns the protection rule for `--rpo 0`. A VM's own rule replaces its site's rule, so the result extends the site's
- * rule.
- */
-async function synchronousRule(session: Session): Promise<object> {
-  if (await mayBeAway(session)) return { rpo: '0' }
-  const { site: _, ...rule } = await session.get('site.protect', { changes: {} })
-  return { ...rule, rpo: '0' }
-}
-
 async function fromFlags(session: Session): Promise<object> {
   const name = session.words['name'] ?? usage('a VM needs a name, or --file', 'godwit vm create --help')
   const images = session.list('image')
@@ -453,7 +443,7 @@ export async function commonKeys(session: Session, nics: readonly Nic[]): Promis
     memory: session.text('memory'),
     cpus: cpusOf(session),
     failover: session.text('failover'),
-    protect: session.text('rpo') === undefined ? undefined : await synchronousRule(session),
+    protect: session.text('rpo') === undefined ? undefined : { rpo: '0' },
     ...optionsOf(session),
     autostart: session.values['autostart'] === false ? false : undefined,
     nics,

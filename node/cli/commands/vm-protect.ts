@@ -33,20 +33,18 @@ const RULE_OPTIONS: readonly OptionRow[] = [
   },
   {
     flags: '--rpo <duration>',
-    summary: `the age from which a replica is late: 30s, 5m, 1h; ${DEFAULT_RPO} by default. 0: a synchronous copy on another host of its site, which \`off\` ends`,
+    summary: `the age from which a replica is late: 30s, 5m, 1h; ${DEFAULT_RPO} by default. 0: a standby, which is a synchronous copy on another host of its site`,
   },
   {
     flags: '--remote-rpo <duration>',
     summary: `with --rpo 0, the age from which a replica in another site is late; ${DEFAULT_RPO} by default`,
   },
+  { flags: '--off', summary: 'end the schedule of --every; replicas, the standby and backups go on' },
+  { flags: '--no-replicas', summary: 'send no more replicas; those that exist stay for their time' },
+  { flags: '--no-standby', summary: 'end the synchronous copy; the same as --rpo off' },
   {
-    flags: '--no-replicas',
-    summary: 'send no more replicas; those that exist stay for their time, and a synchronous copy stays',
-  },
-  {
-    flags: '--off',
-    summary:
-      'make no more points or backups, and end a synchronous copy; points that exist stay for their time',
+    flags: '--none',
+    summary: 'end every kind of protection, also backups; points that exist stay for their time',
   },
 ]
 
@@ -55,7 +53,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
     name: 'vm protect',
     summary: 'Make recovery points of VMs regularly, or keep a synchronous copy',
     about:
-      'Without options it shows the rule. A VM without a rule of its own has that of its site. With --rpo 0 it waits until the copy is in sync, ' +
+      'Without options it shows the rule. Each kind of protection that you do not set or end for the VM follows the rule of its site. With --rpo 0 it waits until the copy is in sync, ' +
       'for up to an hour. An armed VM runs only with its standby or a majority of its site; `vm start --force` is the way out. ' +
       'With --failover site it waits until the VM is armed. Such a VM runs only with the holder of its replica or a majority of the mesh.',
     arguments: [VMS],
@@ -66,7 +64,9 @@ export const PROTECT_COMMANDS: readonly Command[] = [
         flags: '--detach',
         summary: 'return without waiting until the synchronous copy is in sync, or the VM is armed',
       },
-      { flags: '--default', summary: "remove the VM's own rule with its backups, so that it has its site's" },
+      { flags: '--default', summary: "follow the site's rule in everything; the VM's own backups go on" },
+      { flags: '--inherit', summary: "take from the site's rule each kind that the VM's rule does not set" },
+      { flags: '--no-inherit', summary: "take nothing from the site's rule" },
     ],
     examples: [
       [
@@ -85,7 +85,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
   },
   {
     name: 'site protect',
-    summary: 'Make recovery points of all VMs of this site that have no rule of their own',
+    summary: 'Set the rule of protection that the VMs of this site inherit',
     about: 'Without options it shows the rule.',
     options: RULE_OPTIONS,
     examples: [['site protect --every 1h --keep 2d,30d', 'any hour of two days, and each day of a month']],
@@ -94,49 +94,70 @@ export const PROTECT_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** Returns the flags as a merge patch for a protection rule. */
-function changesOf(session: Session): Record<string, unknown> {
+/** Returns the flags as a merge patch for the rule `before`. */
+function changesOf(session: Session, before: Protection): Record<string, unknown> {
   const every = storedSpan(session.text('every'))
-  const given = { every, keep: session.text('keep'), ...replicasOf(session) }
+  if (every !== undefined && session.has('off')) usage('--off ends the schedule, and takes no --every')
+  const points = { every: session.has('off') ? null : every, keep: session.text('keep') }
+  const given = { ...points, ...replicasOf(session, before) }
   const changes = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined))
-  const asked = [Object.keys(changes).length > 0, session.has('off'), session.has('default')]
-  if (asked.filter(Boolean).length > 1) usage('--off and --default take no other option')
+  const isEdited = Object.keys(changes).length > 0 || session.values['inherit'] !== undefined
+  if ([isEdited, session.has('none'), session.has('default')].filter(Boolean).length > 1)
+    usage('--none and --default take no other option')
   return changes
 }
 
-function replicasOf(session: Session): Record<string, unknown> {
-  const replicas = session.list('replica')
+function replicasOf(session: Session, before: Protection): Record<string, unknown> {
+  const typed = session.list('replica')
   const remoteRpo = storedSpan(session.text('remoteRpo'))
-  const written = storedRpo(storedSpan(session.text('rpo')))
-  const rpo = written === 'off' ? null : written
-  if (session.values['replicas'] !== false)
-    return { ...(replicas.length > 0 && { replicas }), rpo, remoteRpo }
-  if (replicas.length > 0 || remoteRpo !== undefined || (rpo && rpo !== '0'))
+  const rpo = storedRpo(storedSpan(session.text('rpo')))
+  const limit = rpo === '0' || rpo === 'off' ? undefined : rpo
+  const endsStandby = rpo === 'off' || session.values['standby'] === false
+  const endsReplicas = session.values['replicas'] === false
+  if (endsStandby && rpo === '0') usage('--no-standby takes no --rpo 0')
+  if (endsReplicas && (typed.length > 0 || (remoteRpo ?? limit) !== undefined))
     usage('--no-replicas takes neither --replica nor --rpo')
-  return { replicas: null, rpo }
+  const replicas = endsReplicas ? { replicas: null } : typed.length > 0 && { replicas: typed }
+  if (endsStandby) return { ...replicas, rpo: limit ?? null, remoteRpo }
+  if (limit === undefined || !isSynchronous(before)) return { ...replicas, rpo, remoteRpo }
+  // A duration is the age limit of the replicas, and leaves the standby alone.
+  if (typed.length === 0 && !before.replicas?.length)
+    usage('an rpo needs a replica', '--replica SITE; --no-standby ends the synchronous copy')
+  return { ...replicas, remoteRpo: remoteRpo ?? limit }
 }
 
 async function protectSite(session: Session): Promise<number> {
-  const typed = changesOf(session)
   checkKeep(session)
   const before = await session.get('site.protect', { changes: {} })
-  const changes = session.has('off') ? null : withImpliedKeys(before, typed)
+  const typed = changesOf(session, before)
+  // The peer completes the patch too, unless it runs an older release.
+  const changes = session.has('none') ? null : withImpliedKeys(before, typed)
   const after = await session.print('protection', 'site.protect', { changes })
   if (isSynchronous(after) && !isSynchronous(before))
     session.note('the hosts make the copies now; godwit vm list says when each is in sync')
-  noteCopy(session, 'VMs without a rule of their own', before, after)
+  noteCopy(session, 'the VMs that inherit it', before, after)
+  noteRemains(session, `site ${after.site}`, after)
+  if (Object.keys(typed).length > 0) await warnOfMissedRule(session)
   return 0
+}
+
+/** Names the VMs that the site's rule does not reach. An operator with a narrow scope may not ask for them. */
+async function warnOfMissedRule(session: Session): Promise<void> {
+  const problems = await session.get('problems').catch(() => [])
+  for (const { kind, next, title } of problems)
+    if (kind === 'missed-site-rule') session.warn([`${title}; see godwit status, or: ${next.join(' ')}`])
 }
 
 async function protectVm(session: Session): Promise<number> {
   const name = session.word('vm')
   const failover = session.text('failover')
-  const changes = changesOf(session)
-  const reset = (['default', 'off'] as const).find((flag) => session.has(flag))
+  const inherit = session.values['inherit'] as boolean | undefined
+  const reset = session.has('none') ? 'off' : (['default'] as const).find((flag) => session.has(flag))
   checkKeep(session)
   const before = await session.get('vm.show', { name })
-  const isChanged = Object.keys(changes).length > 0 || (reset ?? failover) !== undefined
-  if (isChanged) await changeRule(session, name, { changes, reset, failover })
+  const changes = changesOf(session, before.protect ?? {})
+  const isChanged = Object.keys(changes).length > 0 || (reset ?? failover ?? inherit) !== undefined
+  if (isChanged) await changeRule(session, name, { changes, reset, failover, inherit })
   // The VM is read again by id, because it may be renamed or moved to another site right after the change.
   const after = isChanged ? await session.get('vm.show', { name: before.vm.id }) : before
   const { protect: rule = {}, spec, vm } = after
@@ -150,12 +171,17 @@ async function protectVm(session: Session): Promise<number> {
     ...((isSynchronous(rule) || spec.failover !== 'manual') && { failover: spec.failover }),
   })
   noteCopy(session, vm.name, before.protect ?? {}, rule)
-  for (const { every, to } of before.protect?.backups ?? [])
-    session.note(`${vm.name} is ${rule.backups ? '' : 'no longer '}backed up to ${to} every ${every}`)
+  noteRemains(session, vm.name, rule)
+  const ended = before.protect?.backups?.filter(({ to }) => !rule.backups?.some((each) => each.to === to))
+  for (const { every, to } of rule.backups ?? [])
+    session.note(`${vm.name} is backed up to ${to} every ${every}`)
+  for (const { to } of ended ?? []) session.note(`${vm.name} is no longer backed up to ${to}`)
   if (spec.failover === 'automatic' && !isSynchronous(rule))
     session.note(`its automatic failover has no effect without: godwit vm protect ${name} --rpo 0`)
   if (captureMsOf(rule) === undefined) session.note(`no recovery points of ${vm.name} are made regularly`)
   else if (spec.protect === undefined) session.note(`${vm.name} has the rule of its site`)
+  else if (spec.protect.inherit)
+    session.note(`${vm.name} follows its site's rule in what its own does not set`)
   return 0
 }
 
@@ -177,5 +203,12 @@ function noteCopy(session: Session, whose: string, before: Protection, after: Pr
     const holders = after.replicas?.join(', ')
     if (holders) session.note(`replicas of ${whose} are sent to ${holders}; --no-replicas ends that`)
   } else if (isSynchronous(after) && session.values['replicas'] === false)
-    session.note(`the synchronous copy of ${whose} stays; --rpo off ends it`)
+    session.note(`the synchronous copy of ${whose} stays; --no-standby ends it`)
+}
+
+/** Says what goes on after --off, which ends only the schedule. */
+function noteRemains(session: Session, whose: string, after: Protection): void {
+  if (!session.has('off')) return
+  if (after.replicas?.length) session.note(`the replicas of ${whose} go on; --no-replicas ends them`)
+  if (isSynchronous(after)) session.note(`the synchronous copy of ${whose} stays; --no-standby ends it`)
 }

@@ -10,9 +10,7 @@ import type { RemovalView } from '../../rpc/views.ts'
 import { fleetsOf } from '../../state/mesh-fleets.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import { networksOf } from '../../state/networks.ts'
-import { siteGroupOf } from '../../state/genesis.ts'
 import { hasRole, isLimited } from '../../state/site-rights.ts'
-import type { SiteState } from '../../state/site.ts'
 import { isKeyOf, withAdmitted } from '../../state/sponsors.ts'
 import {
   CHOICES_MAX,
@@ -27,6 +25,9 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { showVms } from '../vms/list.ts'
 import type { Context } from './context.ts'
 import type { Protection } from '../../vm/spec-protection.ts'
+import { ruleInForce } from '../../vm/rule-kinds.ts'
+import { nearTo } from '../../state/replica-targets.ts'
+import { storedLogOf } from '../../toolkit/stored-logs.ts'
 
 /**
  * How long the name of a spare that answers is taken to mean the host that it has replaced. Later the spare itself is
@@ -93,7 +94,9 @@ function exposedBy(context: Context, host: PeerId): string[] {
   // The site's log is read too, because no host reports the VMs of a site whose hosts were all removed.
   const namesAt = (site: string): string[] => [
     ...new Set(
-      [...(vms.get(site) ?? []), ...Object.values(logOf(context, site)?.vms ?? {})].map((vm) => vm.name),
+      [...(vms.get(site) ?? []), ...Object.values(storedLogOf(context, site)?.vms ?? {})].map(
+        (vm) => vm.name,
+      ),
     ),
   ]
   const some = (what: string, names: readonly string[]): string[] =>
@@ -107,7 +110,7 @@ function exposedBy(context: Context, host: PeerId): string[] {
     ),
     ...some('the disks that it may have kept of', formerVms(state, own)),
     ...some('the replicas of', replicatedTo(context, name)),
-    ...(logOf(context, name)
+    ...(storedLogOf(context, name)
       ? []
       : [`no copy of the log of ${name} is here, so its rules for backups are not listed`]),
     ...some('the keys and credentials of the backups in', placesOf(context, host)),
@@ -119,9 +122,6 @@ function exposedBy(context: Context, host: PeerId): string[] {
   ]
 }
 
-const logOf = ({ agreement, config, copies }: Context, siteName: string): SiteState | undefined =>
-  siteName === config.identity.siteName ? agreement.site.state : copies.get(siteGroupOf({ siteName }))?.state
-
 /** Returns the VMs whose last move left the site. The mesh's log keeps only the last move of each VM. */
 const formerVms = ({ moves, sites }: MeshState, site: string): string[] =>
   Object.values(moves).flatMap(({ from, name, to }) =>
@@ -131,11 +131,11 @@ const formerVms = ({ moves, sites }: MeshState, site: string): string[] =>
 /** Returns the protection rule of every VM in the site logs that this peer stores. */
 const rulesIn = (context: Context): { site: { id: string; name: string }; vm: string; rule: Protection }[] =>
   Object.values(context.agreement.mesh.state.sites).flatMap((site) => {
-    const { protect, vms = {} } = logOf(context, site.name) ?? {}
+    const { protect, vms = {} } = storedLogOf(context, site.name) ?? {}
     return Object.values(vms).map((vm) => ({
       site,
       vm: vm.name,
-      rule: specOf(vm).protect ?? siteRule(protect) ?? {},
+      rule: ruleInForce(specOf(vm).protect, siteRule(protect), nearTo(context.agreement.mesh.state, site.id)),
     }))
   })
 

@@ -80,7 +80,8 @@ function diskItems({ agreement, config, ports, vms }: Context, { items }: Folder
       mesh.state.moves[id]
     const name = known?.name || id
     if (kind === 'kept') return { kind, name, bytes, next: `godwit image kept --delete ${folder}` }
-    if (kind === 'copies') return { kind: 'standby', name, bytes, next: `godwit vm protect ${name} --off` }
+    if (kind === 'copies')
+      return { kind: 'standby', name, bytes, next: `godwit vm protect ${name} --no-standby` }
     return { kind: 'vm', name, bytes, next: `godwit vm move ${name} --to ${isAlone ? 'SITE' : 'auto'}` }
   })
 }

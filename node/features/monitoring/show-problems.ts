@@ -6,6 +6,7 @@ import { FLEETS } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Breach } from '../../placement/breaches.ts'
 import { networksOf } from '../../state/networks.ts'
+import { storedLogOf } from '../../toolkit/stored-logs.ts'
 import { unconfirmedHosts } from '../failover/lost-site/mesh-log.ts'
 import { recoveredVms } from '../failover/lost-site/recovered.ts'
 import { leftByRemovals } from '../failover/lost-site/removed-hosts.ts'
@@ -16,9 +17,11 @@ import { findBreaches } from '../placement/rule-checks.ts'
 import { showCopies } from '../images/copy-views.ts'
 import { refreshVms } from '../vms/all-vms.ts'
 import { showVms } from '../vms/list.ts'
+import { whyNotInherited } from '../vms/own-rule.ts'
 import { findLostVolumes } from '../volumes/views.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
 import { findSharedPorts } from './problems/ingress-rows.ts'
+import { findMissedRules } from './problems/missed-rules.ts'
 import { findOverdueTakeovers } from './problems/overdue-takeovers.ts'
 import { type Known, problemsOf } from './problems/problems.ts'
 import { survivalOf } from './problems/survival.ts'
@@ -67,6 +70,11 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   unconfirmed: unconfirmedHosts(context),
   ...leftByRemovals(context),
   breaches,
+  missedRules: findMissedRules(
+    context.agreement.mesh.state,
+    (site) => storedLogOf(context, site),
+    whyNotInherited(context) === undefined,
+  ),
   lostVolumes: findLostVolumes(context),
   imageCopies: showCopies(context),
   signers: showSigners(context),

@@ -1,10 +1,10 @@
-/** Handles `site protect`, which sets the protection rule for this site's VMs that have no rule in their spec. */
+/** Handles `site protect`, which sets the protection rule that this site's VMs inherit. */
 import { PAIRS, STACKS } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { basedOn } from '../../state/basis.ts'
-import { whyNoReplicas } from '../../state/replica-targets.ts'
+import { nearTo, whyNoReplicas } from '../../state/replica-targets.ts'
 import { proposeSite, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
 import { merge } from '../../vm/changed-spec.ts'
 import { isSynchronous, whyMisread } from '../../vm/protection.ts'
@@ -14,6 +14,7 @@ import { whyCopiesStay } from '../vms/automatic-failover.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
 import { PLAIN_ISSUES } from '../../base/config/plain-issues.ts'
+import { withImpliedKeys } from '../../vm/rule-changes.ts'
 
 export const SITE_RULE = {
   'site.protect': (context, { params }) => retryOutdated(() => changeRule(context, params)),
@@ -23,7 +24,9 @@ function* changeRule(context: Context, { changes }: Params<'site.protect'>): Rou
   const { agreement, config } = context
   yield* tryToCatchUp(context, 'site')
   const before = agreement.site.state.protect
-  const parsed = protection.safeParse(merge(siteRule(before), changes) ?? {}, PLAIN_ISSUES)
+  const isNear = nearTo(agreement.mesh.state, config.identity.site)
+  const patch = changes && withImpliedKeys(siteRule(before), changes, isNear)
+  const parsed = protection.safeParse(merge(siteRule(before), patch) ?? {}, PLAIN_ISSUES)
   const [issue] = parsed.error?.issues ?? []
   if (issue !== undefined) refuse({ code: 'USAGE', why: `${issue.path.join('.')}: ${issue.message}` })
   const rule = parsed.data ?? {}

@@ -16,6 +16,7 @@ import type { Protection } from '../../vm/spec-protection.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { siteRule } from '../../vm/site-rule.ts'
+import { ruleInForce } from '../../vm/rule-kinds.ts'
 
 type Keys = Pick<VmSpec, 'failover' | 'name' | 'protect'>
 
@@ -24,7 +25,7 @@ type Keys = Pick<VmSpec, 'failover' | 'name' | 'protect'>
  * release stored, and when a VM has left the site whose rule gave it the copy.
  */
 export const isWithoutEffect = (site: SiteState, { failover, protect }: Keys): boolean =>
-  failover === 'automatic' && !isSynchronous(protect ?? siteRule(site.protect))
+  failover === 'automatic' && !isSynchronous(ruleInForce(protect, siteRule(site.protect)))
 
 /**
  * Refuses a spec that has automatic failover without a synchronous copy. A VM that is already in that state may still
@@ -46,10 +47,13 @@ export function whyNotAutomatic(site: SiteState, after: Keys, before?: Keys): Fa
 
 /** Refuses a new site rule that would end the synchronous copy of a VM with automatic failover. */
 export function whyCopiesStay(site: SiteState, after: Protection): Failure | undefined {
-  if (isSynchronous(after) || !isSynchronous(siteRule(site.protect))) return undefined
+  const before = siteRule(site.protect)
+  if (isSynchronous(after) || !isSynchronous(before)) return undefined
+  const losesCopy = ({ protect }: Keys): boolean =>
+    isSynchronous(ruleInForce(protect, before)) && !isSynchronous(ruleInForce(protect, after))
   const names = Object.values(site.vms)
     .map(specOf)
-    .flatMap(({ failover, name, protect }) => (failover === 'automatic' && !protect ? [name] : []))
+    .flatMap((spec) => (spec.failover === 'automatic' && losesCopy(spec) ? [spec.name] : []))
   return names.length === 0 ? undefined : endsCopyOf(names)
 }
 

@@ -30,7 +30,7 @@ import { withDistinctMacs } from '../../vm/mac.ts'
 import { withMarks } from '../../vm/mountable.ts'
 import { poolIn } from '../../vm/pools.ts'
 import { whyMisread } from '../../vm/protection.ts'
-import { specChangesFor } from '../../vm/rule-changes.ts'
+import { ruleForReplicas, ruleInForce, saysWhatItInherits } from '../../vm/rule-kinds.ts'
 import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../../vm/spec-conflicts.ts'
 import { digestOf } from '../../vm/spec-digest.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
@@ -46,8 +46,7 @@ import { showVm } from './list.ts'
 import { shownSpec } from './show.ts'
 import { portWarnings, specWarnings } from './spec-warnings.ts'
 import { whyLocked } from './fleet-locks.ts'
-import { writtenRule } from '../../state/turned-rule.ts'
-import type { Protection } from '../../vm/spec-protection.ts'
+import { changesOfRule, whyNotInherited } from './own-rule.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
 import { reasonOf } from '../../base/reasons.ts'
@@ -100,15 +99,10 @@ export const VM_CHANGES = {
     const { id: name } = yield* atSite(context, call)
     const via = call.params.addBackup?.via
     if (via !== undefined) must(findPeer(context, via))
+    if (call.params.inherit !== undefined) refuseIf(whyNotInherited(context))
     for (let attempts = 1; ; attempts++) {
       const shown = yield* askHere(context, 'vm.show', { name })
-      // A first rule of the VM's own starts from the rule as it was written, so that it turns round like that rule.
-      const record = context.agreement.site.state.vms[name]
-      const isInherited = record !== undefined && shown.spec.protect === undefined && shown.protect?.replicas
-      const written = isInherited && {
-        protect: { ...shown.protect, replicas: writtenAt(context, record).replicas },
-      }
-      const changes = specChangesFor({ ...shown, ...written }, call.params)
+      const changes = changesOfRule(context, shown, call.params)
       const order = { name, changes, ifDigest: digestOf(shown.spec), dryRun: false }
       const outcome = yield* attempt(askHere(context, 'vm.set', order))
       if (outcome.ok) {
@@ -134,9 +128,6 @@ export const VM_CHANGES = {
     return { ...(disks && { disks }) }
   },
 } satisfies Handlers
-
-const writtenAt = ({ agreement: { mesh, site }, config }: Context, vm: SiteVm): Protection =>
-  writtenRule({ mesh: mesh.state, site: config.identity.site, state: site.state }, vm)
 
 const hasChanges = ({ atOnce, atNextStart }: Changed): boolean => atOnce.length + atNextStart.length > 0
 
@@ -209,7 +200,7 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
   const written = withKernel(keepingKernel(before, { ...patched, nics }))
   const misread = whyMisread(
     written.protect,
-    before.protect ?? siteRule(context.agreement.site.state.protect),
+    ruleInForce(before.protect, siteRule(context.agreement.site.state.protect)),
   )
   if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
   const awaited = standIns(params, written)
@@ -317,13 +308,14 @@ export function siteRefuses(context: Context, vm: SiteVm, text: string): Failure
   const place = { site: config.identity.site, host: vm.host, hosts: site.state.hosts }
   return (
     site.lacks(levelOfSpec(spec)) ??
+    (saysWhatItInherits(spec.protect) ? whyNotInherited(context) : undefined) ??
     whyNotHeld(site.state, vm.id, { spec: text }) ??
     overQuota(site.state, { ...vm, spec: text }, site.level) ??
     whyNoReplicas(
       mesh.state,
       place,
       spec.protect,
-      before.protect ?? mesh.state.formerHomes?.[vm.id]?.anchor?.rule,
+      ruleForReplicas(before.protect) ?? mesh.state.formerHomes?.[vm.id]?.anchor?.rule,
     ) ??
     whyNotAutomatic(site.state, spec, before) ??
     whyNoOtherSite(context, vm.id, spec, before)

@@ -9,6 +9,7 @@ import { limitOf } from '../../vm/runtime-limits.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context } from './context.ts'
+import { ruleInForce } from '../../vm/rule-kinds.ts'
 
 /**
  * Returns whether a VM has automatic failover. The text search avoids parsing most specs, because a list may have
@@ -19,8 +20,9 @@ const isAutomatic = (vm: SiteVm): boolean =>
 
 /** Explains why a VM's host reports no synchronous copy although the VM's settings or its site's rule suggest one. */
 export function copyWithoutRule({ agreement }: Context, vm: SiteVm): CopyMark | undefined {
-  const why = vm.spec.includes('"runtime"') && !specOf(vm).protect && limitOf(specOf(vm), 'synchronous copy')
-  if (why && isSynchronous(siteRule(agreement.site.state.protect))) return { state: 'off', at: '', why }
+  const why = vm.spec.includes('"runtime"') && limitOf(specOf(vm), 'synchronous copy')
+  if (why && isSynchronous(ruleInForce(specOf(vm).protect, siteRule(agreement.site.state.protect))))
+    return { state: 'off', at: '', why }
   if (!isAutomatic(vm) || !isWithoutEffect(agreement.site.state, specOf(vm))) return undefined
   return { state: 'off', at: '', why: 'automatic failover has no effect without rpo 0', isAutomatic: true }
 }

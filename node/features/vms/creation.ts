@@ -50,7 +50,8 @@ import { termsFor } from '../placement/terms.ts'
 import { whyNoOtherSite, whyNotAutomatic } from './automatic-failover.ts'
 import { createElsewhere, siteAsked } from './create-away.ts'
 import { missingProtection, specWarnings } from './spec-warnings.ts'
-import { siteRule } from '../../vm/site-rule.ts'
+import { saysWhatItInherits } from '../../vm/rule-kinds.ts'
+import { extendedRule, whyNotInherited } from './own-rule.ts'
 import type { Context, Handlers } from './context.ts'
 import { driverOf, isContainer, QEMU } from '../../vm/runtimes.ts'
 
@@ -154,7 +155,7 @@ export function* createNew(
 ): Routine<Created> {
   const { state } = context.agreement.site
   const foreign = [...ofOthers, ...standIns({ awaited, dryRun }, written)]
-  const rule = extendsRule && { protect: { ...siteRule(state.protect), ...written.protect } }
+  const rule = extendsRule && { protect: extendedRule(context, written.protect) }
   const bare = withoutDiskHistory({ ...written, ...rule })
   const volume = freeVolumeIn(context)
   const image = (name: string): SiteImage => imageNamed(state.images, name, foreign)
@@ -196,6 +197,7 @@ function* create(context: Context, order: Order): Routine<Created> {
   // place of the values.
   const isSealed = splitSealed(userDataIn(spec) ?? '').envelopes.length > 0
   refuseIf(agreement.site.lacks(Math.max(levelOfSpec(spec), isSealed ? FLEETS : 0)))
+  if (saysWhatItInherits(spec.protect)) refuseIf(whyNotInherited(context))
   refuseIf(refusesRules(context, spec))
   if (order.early && driverOf(spec) !== QEMU) refuse({ code: 'USAGE', why: 'a container cannot start early' })
   if (order.early) refuseIf(agreement.site.lacks(EARLY_STARTS) ?? agreement.mesh.lacks(EARLY_STARTS))

@@ -15,6 +15,7 @@ import { isSynchronous } from '../../vm/protection.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import type { Context } from './context.ts'
+import { ruleInForce } from '../../vm/rule-kinds.ts'
 
 type Planned = Pick<SiteVm, 'host' | 'name' | 'spec' | 'wanted'>
 
@@ -33,7 +34,7 @@ const REPOSITORY_MS = 3_000
 export function* missingProtection(context: Context, vm: VmId, spec: VmSpec): Routine<string[]> {
   const { agreement } = context
   const { hosts, protect } = agreement.site.state
-  const rule = spec.protect ?? siteRule(protect)
+  const rule = ruleInForce(spec.protect, siteRule(protect))
   const isAlone = Object.values(hosts).filter((host) => !isWitness(host)).length < 2
   const standby =
     isAlone && isSynchronous(spec.protect ?? {})

@@ -152,7 +152,7 @@ export const VMS = {
       protect: protection
         .optional()
         .describe(
-          "the rule in force: the spec's, or else the site's; turned round where the VM has arrived at its replica",
+          "the rule in force: the spec's, with what it inherits from the site's; turned round where the VM has arrived at its replica",
         ),
       networks: z
         .array(z.object({ network: z.string(), address: z.string() }))

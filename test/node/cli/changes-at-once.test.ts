@@ -23,8 +23,8 @@ test('changes of a list or a rule all count', (t) =>
       'vm set till --add-disk 3MiB',
       'vm set till --tag shop',
     )
-    const shown = await stage.ask<{ spec: object }>('harbour-1', 'vm.show', { name: 'till' })
-    const spec = JSON.stringify(shown.ok && shown.value.spec)
+    const shown = await stage.ask<{ spec: object; protect: object }>('harbour-1', 'vm.show', { name: 'till' })
+    const spec = JSON.stringify(shown.ok && [shown.value.spec, shown.value.protect])
     for (const part of [
       '"3h"',
       '"9d"',

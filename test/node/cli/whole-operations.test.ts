@@ -44,7 +44,7 @@ test('simultaneous changes of a rule all count, and the first starts from that o
     const left = await ask('vm.protect', { name: 'till', removeBackup: '/first' })
     t.deepEqual(left, { vm: 'till', every: '3h', keep: '9d', backups: [rule('/second')] })
     t.regex(await type('vm protect till'), /till is backed up to \/second every 1d/)
-    t.regex(await type('vm protect till --off'), /till is no longer backed up to \/second/)
+    t.regex(await type('vm protect till --none'), /till is no longer backed up to \/second/)
     t.deepEqual(await ask('vm.protect', { name: 'till', reset: 'off' }), { vm: 'till' })
     t.deepEqual(await ask('vm.protect', { name: 'till', reset: 'default' }), { vm: 'till', every: '3h' })
   }))

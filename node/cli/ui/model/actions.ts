@@ -15,7 +15,7 @@ const PLACEMENT = 'require prefer apart together other-sites'
 const MACHINE = `memory cpus disk-size nic forward volume pool project autostart health device tag service ${PLACEMENT}`
 const QEMU = 'cdrom bus os tpm secure-boot boot watchdog cpu-model'
 const CONTAINER = 'env entrypoint user workdir isolation'
-const RULE = 'every keep replica rpo remote-rpo off'
+const RULE = 'every keep replica rpo remote-rpo off replicas standby none'
 
 export const ACTIONS = {
   'vm create': {
@@ -37,7 +37,7 @@ export const ACTIONS = {
   'vm delete': { needs: 'vm.delete' },
   'vm move': { needs: 'vm.move', flags: 'to mode cutover-window max-downtime bwlimit check map-bridge' },
   'vm console': { needs: 'vm.console', flags: 'take vnc' },
-  'vm protect': { needs: 'vm.protect', flags: `${RULE} replicas failover default detach` },
+  'vm protect': { needs: 'vm.protect', flags: `${RULE} failover default inherit detach` },
   'vm snapshot create': { needs: 'vm.snapshot', flags: 'description memory' },
   'vm snapshot delete': { needs: 'vm.snapshot.delete' },
   'vm restore': { needs: 'vm.restore', flags: 'point as' },

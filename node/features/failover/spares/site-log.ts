@@ -18,6 +18,8 @@ import { specOf } from '../../../vm/stored-spec.ts'
 import { recoverWithout } from '../failover-site.ts'
 import { lacksMajority } from '../lost-site/removed-hosts.ts'
 import type { Context, Handlers } from '../context.ts'
+import { ruleInForce } from '../../../vm/rule-kinds.ts'
+import { siteRule } from '../../../vm/site-rule.ts'
 
 export const SPARE_SITE_LOG = {
   *'spare.survey'(context, { params: { host, site } }) {
@@ -33,7 +35,7 @@ export const SPARE_SITE_LOG = {
       isLed,
       labels: state.hosts[host]?.labels ?? {},
       vms: vms.map((vm) => {
-        const { backups = [], replicas = [] } = specOf(vm).protect ?? {}
+        const { backups = [], replicas = [] } = ruleInForce(specOf(vm).protect, siteRule(state.protect))
         const fleet = fleetOfVm(state, vm.id)?.name
         // Any protection rule of the site counts, because it may ask for replicas or for a standby.
         const hasCopies = replicas.length > 0 || standbyOf(vm) !== undefined || state.protect !== undefined

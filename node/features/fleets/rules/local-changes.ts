@@ -100,7 +100,12 @@ export function merged(
       code: 'USAGE',
       why: `disk ${taken.slot} of ${own.name} is no system disk of the fleet, so it is not replaced`,
     })
-  const changes = localChanges(member, own).filter(({ key }) => !isUnder(['disks'], key))
+  // A command writes `inherit` into a VM's first rule by itself. Once the files have a rule, they say what it inherits.
+  const isFirstRule = baseOf(member).protect === undefined && next.protect !== undefined
+  const changes = localChanges(member, own).filter(
+    ({ key, site }) =>
+      !isUnder(['disks'], key) && !(isFirstRule && key === 'protect.inherit' && site === true),
+  )
   const dropped = changes.filter(({ key }) => isUnder(drops, key) && !isLasting(key))
   const kept = changes.filter((each) => !dropped.includes(each))
   const values = flat(next)

@@ -94,9 +94,8 @@ export function withoutCopy(vm: VmView, known: Known): Remedy {
   const targets = targetsOf(vm, known)
   if (targets === undefined) return watch(vm)
   const holders = withHolder(vm, known, targets)
-  const rpo = holders.length > 0 ? known.details?.get(vm.id)?.protect?.remoteRpo : undefined
   return {
-    next: vmCommand('protect', [vm], '--rpo', rpo ?? 'off', '--failover', 'manual', ...replicaFlags(holders)),
+    next: vmCommand('protect', [vm], '--rpo', 'off', '--failover', 'manual', ...replicaFlags(holders)),
     does: `${holders.length > 0 ? 'keep replicas instead' : 'do without a copy'}, unless you add a host that can hold it`,
   }
 }

@@ -25,6 +25,7 @@ import {
 import { isTaken, type TakenVm, takeoverText } from './takeovers.ts'
 import { advise, howToArm } from './advice.ts'
 import { forHosts } from './host-remedies.ts'
+import { MISSED_RULE } from './missed-rules.ts'
 
 const unprotected =
   (kind: 'late' | 'paused') =>
@@ -126,6 +127,7 @@ export const PROTECTION_ROWS = {
     next: (vms) => vmCommand('show', vms),
     does: () => 'see whether it is armed',
   }),
+  'missed-site-rule': MISSED_RULE,
   'lagging-copy': row<VmView>({
     level: 'watch',
     of: copyFault('catching-up'),

@@ -80,6 +80,14 @@ export type Known = {
   readonly hasUnpublishedSigners?: boolean
   /** The placement rules that VMs of this site break. */
   readonly breaches?: readonly Breach[]
+  /**
+   * The kinds of their site's rule that VMs miss, keyed by VM id, and whether the mesh's level lets a rule say what it
+   * inherits.
+   */
+  readonly missedRules?: {
+    readonly kinds: ReadonlyMap<string, readonly string[]>
+    readonly maySettle: boolean
+  }
   readonly imageCopies?: readonly CopiesView[]
   readonly sharedPorts?: readonly SharedPort[]
   readonly lostVolumes?: readonly Lost[]

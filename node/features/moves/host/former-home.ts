@@ -23,6 +23,7 @@ import type { Context } from '../../../toolkit/context.ts'
 import { macOf } from '../../../vm/mac.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import { type BridgeMap, nicKey, withBridges } from './bridge-map.ts'
+import { ruleForReplicas } from '../../../vm/rule-kinds.ts'
 
 type Named = { readonly name: string; readonly spec: string }
 
@@ -92,7 +93,7 @@ function anchorOf(
   { before, by, byDefault, from, host, to, vm }: Leaving,
   { isAbsent, isReturn }: Record<'isAbsent' | 'isReturn', boolean>,
 ): Anchor | undefined {
-  const own = specOf(before).protect
+  const own = ruleForReplicas(specOf(before).protect)
   const replicas = own?.replicas ?? []
   const old = mesh.formerHomes?.[vm]?.anchor
   if (old !== undefined && old.site !== from && old.site in mesh.sites) {

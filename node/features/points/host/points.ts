@@ -48,6 +48,7 @@ import { siteRule } from '../../../vm/site-rule.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { parallel, type Routine, type Runner, sleep, waitFor } from '../../../base/routine.ts'
 import { forGossip, reasonOf } from '../../../base/reasons.ts'
+import { ruleForReplicas } from '../../../vm/rule-kinds.ts'
 
 type Ports = Omit<CapturerPorts, 'forReplicas' | 'homeOf' | 'mayUseDeltas' | 'revisionOf' | 'vms'> &
   Omit<ReceiverPorts, 'mayUseDeltas'> &
@@ -111,7 +112,7 @@ export class Points {
     const mayUseDeltas = (): boolean =>
       Math.min(mesh.level, site.level) >= FAST_DISKS && ports.drivers.disks.deltas !== undefined
     const homeOf: CapturerPorts['homeOf'] = (spec) => {
-      const rule = specOf({ spec }).protect ? {} : siteRule(site.state.protect)
+      const rule = ruleForReplicas(specOf({ spec }).protect) ? {} : siteRule(site.state.protect)
       const byDefault = replicationOf(mesh.state, ports.site, rule)
       return { host: ports.self, ...(byDefault && { byDefault }) }
     }
@@ -153,7 +154,7 @@ export class Points {
   }
 
   /**
-   * Returns a VM's protection rule: its own rule, even if that is empty, or else its site's rule. It is turned round if
+   * Returns a VM's protection rule: its own rule with what that inherits, or else its site's rule. It is turned round if
    * the VM has arrived where its replica was. Parts that the VM's runtime does not support are left out.
    */
   ruleOf(vm: RuledVm): Protection {

@@ -13,7 +13,7 @@ import type { Steps } from './step.ts'
 
 export async function unprotect(world: World, guest: Guest): Promise<void> {
   await world.type(`vm protect ${guest.id} --failover manual`, guest.host)
-  await world.type(`vm protect ${guest.id} --off`, guest.host)
+  await world.type(`vm protect ${guest.id} --none`, guest.host)
   await guest.until('to have no standby', ({ copy }) => !copy)
 }
 

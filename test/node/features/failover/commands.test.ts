@@ -69,7 +69,7 @@ long('vm protect returns once the VM is armed, and nothing ends its copy by the 
     )
     for (let round = 0; round < 6; round++) await stage.linger()
     t.notRegex(await near('vm points web'), /schedule/)
-    for (const flags of ['--off', '--default', '--rpo off', '--rpo 1m'])
+    for (const flags of ['--none', '--default', '--rpo off', '--no-standby --rpo 1m'])
       t.regex(await near(`vm protect web ${flags}`), /^exit 2.*vm set web --failover manual/s, flags)
     t.regex(await near('vm protect web --replica hill --remote-rpo 15s'), /^exit 0.*remote rpo: +15s/s)
     await stage.until('a replica', async () =>
@@ -86,7 +86,7 @@ long('vm protect returns once the VM is armed, and nothing ends its copy by the 
     t.regex(await near('status'), /keeps its majority after any one failure/)
     t.regex(await near('site protect --rpo 0'), /^exit 0.*rpo: +0\n/s)
     t.regex(await near('vm create db --image guest --failover automatic'), /^exit 0.*db is armed/s)
-    t.regex(await near('site protect --off'), /^exit 2.*vm set db --failover manual/s)
+    t.regex(await near('site protect --none'), /^exit 2.*vm set db --failover manual/s)
   }),
 )
 

@@ -298,6 +298,10 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   ),
   'unarmed-vm': copy('in-sync', 'its site has no witness'),
   'no-site-failover': siteFailover('unarmed', 'the transfer to hill takes too long'),
+  'missed-site-rule': {
+    ...known({}),
+    missedRules: { kinds: new Map([[known({}).vms[1]?.id ?? '', ['replicas']]]), maySettle: true },
+  },
   'lagging-copy': copy('catching-up', 'its copy is catching up'),
   'lost-ingress': sharedPort([], [heron, quay]),
   'lost-entry-host': sharedPort([quay], [heron]),

@@ -52,7 +52,7 @@ test('a VM that can have no copy keeps its replicas, or gets one', (t) => {
   t.is(advised(alone, {}), 'vm protect VM --rpo off --failover manual --replica head-office')
   t.is(
     advised(alone, { protect: { replicas: ['gone', 'aalst'], remoteRpo: '30s' } }),
-    'vm protect VM --rpo 30s --failover manual --replica aalst',
+    'vm protect VM --rpo off --failover manual --replica aalst',
   )
   t.is(advised(alone), 'vm show VM')
 })

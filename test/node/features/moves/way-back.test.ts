@@ -167,7 +167,7 @@ test('an evacuation and its return restore names, dependencies, bridges, hosts a
     first,
   )
   t.deepEqual([mesh.whereRuns(left), mesh.returning('aa'), mesh.holders(db)], [['cc-1'], [], ['bb-1']])
-  await mesh.type('site protect --off', 'aa-2')
+  await mesh.type('site protect --none', 'aa-2')
   mesh.run(1_000)
   t.deepEqual(mesh.shown(db).protect, {})
 })

@@ -59,7 +59,7 @@ export function SitePage() {
               subject: name,
               command: 'site protect',
               values: {},
-              fields: 'every keep replica rpo off',
+              fields: 'every keep replica rpo off replicas standby none',
               keepsOutput: true,
             },
             to !== undefined && {

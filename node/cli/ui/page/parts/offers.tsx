@@ -69,7 +69,6 @@ export const protectOffer = (vms: readonly Vm[]): Offer => ({
   label: 'Protect',
   command: 'vm protect',
   ...forVms(vms),
-  // --rpo is left out, because a duration would end the standby of each VM that has one.
   fields: 'every keep replica:1',
   about:
     'Each field that you fill replaces that setting in all these VMs. A shorter time under Keep also deletes older points.',

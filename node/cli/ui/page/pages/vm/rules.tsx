@@ -52,7 +52,7 @@ export function ProtectionTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) 
         <ActionButton
           label="End all protection"
           command="vm protect"
-          {...forVms([vm], { off: true })}
+          {...forVms([vm], { none: true })}
           about="No more points, replicas or backups are made. Those that exist stay for their time."
           isDangerous
         />
@@ -96,7 +96,7 @@ export function ProtectionTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) 
   )
 }
 
-function rulesOf(vm: Vm, { protect = {}, spec: { failover } }: Shown): Rule[] {
+function rulesOf(vm: Vm, { protect = {}, spec: { failover, protect: own } }: Shown): Rule[] {
   const { every, keep = DEFAULT_KEEP, remoteRpo, replicas = [], rpo } = protect
   const hasStandby = isSynchronous(protect)
   const isTakenBySite = failover === 'site'
@@ -122,7 +122,7 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover } }: Shown): Rule[] {
     ? [
         edit({ failover }),
         {
-          ...offer('End', { rpo: remoteRpo ?? 'off', failover: isTakenBySite ? failover : 'manual' }),
+          ...offer('End', { standby: false, failover: isTakenBySite ? failover : 'manual' }),
           isDangerous: true,
         },
       ]
@@ -148,6 +148,7 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover } }: Shown): Rule[] {
           ...edit({ every, keep }),
           about: 'A shorter time under Keep also deletes older points that exist.',
         },
+        ...(every ? [{ ...offer('End', { off: true }), isDangerous: true }] : []),
       ],
     },
     {
@@ -165,7 +166,26 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover } }: Shown): Rule[] {
       text: isTakenBySite ? 'the holder of its replica takes over' : 'none',
       offers: isTakenBySite || replicas.length > 0 ? [siteOffer] : [],
     },
+    inheritanceOf(vm, own),
   ]
+}
+
+function inheritanceOf(vm: Vm, own: Shown['spec']['protect']): Rule {
+  const name = "Site's rule"
+  const follow: Offer = {
+    label: 'Follow',
+    command: 'vm protect',
+    ...forVms([vm], { inherit: true }),
+    about: "The VM gets each kind of protection of its site's rule that its own rule does not set.",
+  }
+  if (own === undefined) return { name, text: 'followed', offers: [] }
+  if (own.inherit === false) return { name, text: 'not followed', offers: [follow] }
+  if (own.inherit === undefined) {
+    const keep: Offer = { label: 'Keep as it is', command: 'vm protect', ...forVms([vm], { inherit: false }) }
+    return { name, text: "replaced by the VM's own rule", offers: [follow, keep] }
+  }
+  const except = own.without?.length ? `, but not for ${own.without.join(', ')}` : ''
+  return { name, text: `followed where the VM sets nothing${except}`, offers: except ? [follow] : [] }
 }
 
 /** `vm backup --every` replaces the whole rule for its repository, so an edit repeats all of the rule. */
