@@ -234,3 +234,25 @@ for (const isRemoved of [true, false])
       })
     },
   )
+
+test.serial(
+  'a script removes the hosts that a stolen host has admitted only if it says since when',
+  async (t) => {
+    const shops = new Shops(t, 1, 3)
+    await shops.play(async () => {
+      // The first host of the office has made the tokens of all others.
+      shops.cluster.host('office-1').cutPower()
+      await shops.terminals.sleep(30_000)
+      const type = (line: string) => shops.terminals.type(shops.cluster.host('office-2'), line.split(' '))
+      const refused = await type('peer remove office-1 --stolen --yes')
+      t.is(refused.code, 2)
+      t.regex(refused.err, /has admitted office-3, shop-1, which[^]*--since ever/)
+      t.regex(
+        (await type('peer remove office-1 --stolen --since ever --dry-run')).err,
+        /would end with it: office-3/,
+      )
+      t.is((await type('peer remove office-1 --stolen --since 10s --yes')).code, 0)
+      t.is((await type('peer list -o name')).out.trim().split('\n').length, 3)
+    })
+  },
+)

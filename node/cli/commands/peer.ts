@@ -116,7 +116,7 @@ export const PEER_COMMANDS: readonly Command[] = [
       },
       {
         flags: '--since <duration>',
-        summary: 'with --stolen: only those that it has admitted in this time, such as 3d',
+        summary: 'with --stolen: only those that it has admitted in this time, such as 3d, or ever',
       },
       DRY_RUN,
     ],
@@ -342,8 +342,7 @@ async function remove(session: Session, name: string): Promise<number> {
     return 0
   }
   const question = own ? 'Take this peer out of its mesh?' : `Remove peer ${name} from the mesh?`
-  if (session.has('stolen') && !session.has('yes'))
-    noteEnded(session, await session.get('peer.remove', { ...params, dryRun: true }), 'would end')
+  if (session.has('stolen')) await reviewTheft(session, params)
   if (!(await confirmed(session, command, question))) return 1
   const removal = shownWithSites(
     await whileHandingOver(session, () => session.print('peer-removal', 'peer.remove', params)),
@@ -404,9 +403,26 @@ async function remove(session: Session, name: string): Promise<number> {
 function theftOf(session: Session): { stolenMs?: number } {
   const since = session.text('since')
   if (!session.has('stolen')) return since === undefined ? {} : usage('--since goes with --stolen')
-  if (since === undefined) return { stolenMs: 0 }
-  const agoMs = parseDuration(since) ?? usage(`--since ${since}: write a duration: 12h, 3d`)
+  if (since === undefined || since === 'ever') return { stolenMs: 0 }
+  const agoMs =
+    parseDuration(since) ?? usage(`--since ${since}: write a duration, such as 12h or 3d, or ever`)
   return { stolenMs: Math.max(0, Math.floor(session.io.nowMs() - agoMs)) }
+}
+
+/**
+ * Shows what would end with a stolen host, before the question. With --yes nobody reads that, so other hosts go only if
+ * --since was typed: the stolen host may have made the tokens of the whole mesh.
+ */
+async function reviewTheft(session: Session, params: { name: string }): Promise<void> {
+  if (session.has('yes') && session.text('since') !== undefined) return
+  const removal = await session.get('peer.remove', { ...params, dryRun: true })
+  if (!session.has('yes')) return noteEnded(session, removal, 'would end')
+  const { peers = [] } = removal.stolen ?? {}
+  if (peers.length > 0)
+    usage(
+      `${removal.peer} has admitted ${peers.join(', ')}, which would be removed with it`,
+      'the same command with --since 3d, to remove only those that it has admitted in that time, or with --since ever',
+    )
 }
 
 type Theft = Pick<RemovalView, 'namesake' | 'peer' | 'removedAt' | 'stolen'>
