@@ -4,7 +4,7 @@
  * since.
  */
 import { diskState } from '../../protocols/disk-state.ts'
-import { OWNED_FACTS, TRANSITIONS } from '../../protocols/features.ts'
+import { OWNED_FACTS, SAFE_DEFAULTS, TRANSITIONS } from '../../protocols/features.ts'
 import { diskRevision, type FleetReport, fleetReport, revisionNumber } from '../../protocols/fleets.ts'
 import { imageId, name, type VmId, vmId } from '../../protocols/ids.ts'
 import {
@@ -80,11 +80,18 @@ export const member = record({
   failingMs: since(TRANSITIONS, optional(timeMs)),
   /**
    * Set when the VM has got other disks, which the leader has yet to compare with the fleet's revision in `has`. `was`
-   * is the VM's earlier spec.
+   * is the VM's earlier spec. `got` is the spec that came with the disks, if an operator has changed the VM since.
    */
   replaced: since(
     TRANSITIONS,
-    optional(record({ isRestore: boolean, was: optional(json), revision: optional(diskRevision) })),
+    optional(
+      record({
+        isRestore: boolean,
+        was: optional(json),
+        got: since(SAFE_DEFAULTS, optional(json)),
+        revision: optional(diskRevision),
+      }),
+    ),
   ),
   /**
    * The id of the VM's last renewal (a fleet's replacement of its system disks). The labels of its system disks must

@@ -140,8 +140,13 @@ function* look(own: Memory): Routine<Rest> {
     shown = { ...report, ...noteOf(failure), ...(isBlocked && { state: 'blocked' }) }
   } else if (!isOutdated && update?.kind !== 'confirm') shown = report
   const reportInMs = shown === undefined ? Infinity : yield* publishReport(own, fleet, shown)
+  // An update may be blocked by the disks in its recovery point, which is made again after POINT_MS.
+  const awaitsPoint = report.state === 'blocked' && own.point !== undefined
   const watchesTime =
-    report.state === 'waiting' || own.trials.lingering.size > 0 || target?.count.min !== target?.count.max
+    report.state === 'waiting' ||
+    awaitsPoint ||
+    own.trials.lingering.size > 0 ||
+    target?.count.min !== target?.count.max
   return { restMs: Math.min(reportInMs, watchesTime ? TIME_MS : Infinity), failure: failure ?? unread }
 }
 

@@ -45,7 +45,7 @@ import { askForPoolRoom, checkPoolRoom } from './pool-room.ts'
 import { showVm } from './list.ts'
 import { shownSpec } from './show.ts'
 import { portWarnings, specWarnings } from './spec-warnings.ts'
-import { whyLocked } from './fleet-locks.ts'
+import { awaitsFleet, whyLocked } from './fleet-locks.ts'
 import { changesOfRule, whyNotInherited } from './own-rule.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
@@ -67,6 +67,9 @@ const APPLY_MS = 1_000
  * slot that was never used.
  */
 const DISKS_MS = 2_000
+
+/** The longest wait for a fleet to look at the new disks of its VM, which takes the site's leader about a second. */
+const FLEET_MS = 3_000
 
 type Change = Params<'vm.set'>
 type Changed = Answer<'vm.set'>
@@ -140,6 +143,8 @@ export function* changeAtLeader(
   const { agreement } = context
   const current = (): SiteVm =>
     agreement.site.state.vms[id] ?? refuse({ code: 'NOT_FOUND', what: 'vm', name: id })
+  // After a failover, a fleet first puts the site's earlier changes back. Until then a new value may look as if it were set.
+  yield* poll(FLEET_MS, () => !awaitsFleet(agreement.site.state, id))
   const abilities = yield* learnAbilities(context, Object.hasOwn(params.changes, 'nics'))
   const disks = Object.hasOwn(params.changes, 'disks') ? yield* learnDisks(context, current()) : undefined
   const learnt = { abilities, disks }

@@ -1,5 +1,6 @@
 /** Refuses the changes and moves that a VM's fleet forbids. */
 import type { Failure } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
 import { fleetOfVm } from '../../state/site-fleets.ts'
 import type { SiteState, SiteVm } from '../../state/site.ts'
 import type { VmSpec } from '../../vm/spec.ts'
@@ -38,3 +39,7 @@ export function whyBound(site: SiteState, { id, name }: SiteVm): Failure | undef
     ? undefined
     : { code: 'MOVE_REFUSED', vm: name, why: `fleet ${fleet} keeps it at its site`, next }
 }
+
+/** Returns whether the VM has got other disks, which its fleet has yet to compare with its revision. */
+export const awaitsFleet = (site: SiteState, id: VmId): boolean =>
+  fleetOfVm(site, id)?.members.some(({ replaced, vm }) => vm === id && replaced !== undefined) === true

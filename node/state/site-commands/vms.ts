@@ -13,6 +13,7 @@ import {
   TRANSITIONS,
   USER_DATA,
   RUNTIMES,
+  SAFE_DEFAULTS,
   LAST_COPIES,
 } from '../../../protocols/features.ts'
 import { name, peerId, ulid, vmId } from '../../../protocols/ids.ts'
@@ -27,6 +28,7 @@ import { siteRow } from '../commands.ts'
 import { missingDependency, renamedInDependents } from '../dependencies.ts'
 import { HOST, OPERATOR, VOTER } from '../proposers.ts'
 import { generationOf } from '../recovery.ts'
+import { fleetOfVm } from '../site-fleets.ts'
 import { agreedMs, deletedUnder, type SiteState, type SiteVm } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
@@ -171,6 +173,9 @@ export const VMS = {
       if (!renamed.ok) return renamed
       for (const [dependent, text] of renamed.value) changeRecord(state, dependent, { spec: text }, at)
       keepDevices(state, vm, next)
+      // A fleet that has yet to look at the VM's new disks must be able to tell this change from what they have brought.
+      const { replaced } = fleetOfVm(state, id)?.members.find((member) => member.vm === id) ?? {}
+      if (replaced !== undefined && at.level >= SAFE_DEFAULTS) replaced.got ??= vm.spec
       changeRecord(state, vm, next, at)
       return ok(vm.epoch)
     },

@@ -10,7 +10,8 @@
  *   a later or unknown one  a failover, during a rollout     rolls back too
  *   another revision        a failover                       updates the VM again
  *
- * A failover to another revision keeps the site's local changes, as far as the VM's new host has room for them.
+ * A failover to another revision keeps the site's local changes, as far as the VM's new host has room for them. A change
+ * that was made between the failover and this comparison is such a local change.
  *
  * Disks whose label is not the expected one (`disk-label`) count as the disks of a failover, however they came there.
  *
@@ -22,20 +23,22 @@ import { whyNoFit } from '../../../state/site-commands/fleets.ts'
 import type { Head, Member } from '../../../state/site-fleets.ts'
 import type { SiteState, SiteVm } from '../../../state/site.ts'
 import { changedKeys, restoredSpec } from '../../../vm/changed-spec.ts'
-import { diskIn, isGap, slotted } from '../../../vm/disk-slots.ts'
+import { diskIn, isGap, slotted, type SlottedDisk } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
-import { flat, isUnder } from '../../../vm/spec-paths.ts'
+import { flat, isUnder, keysBetween } from '../../../vm/spec-paths.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
-import { baseOf, isLasting, type LocalChange, localChanges, withValuesOf } from './local-changes.ts'
+import { baseOf, isLasting, isSystem, type LocalChange, localChanges, withValuesOf } from './local-changes.ts'
 import { type Entry, pristineDisks, planRollback, settled, unchanged } from './members.ts'
 import type { Placed } from '../../../state/fleet-vms.ts'
 
 export function afterReplacement(site: SiteState, head: Head, placed: Placed, id: string): Entry {
   const { replaced, ...member } = placed.member
-  const { isRestore = false, revision, was: text } = replaced ?? {}
+  const { got, isRestore = false, revision, was: text } = replaced ?? {}
   const { vm } = placed
   const own = specOf(vm)
-  const was = text === undefined ? assumedSpec(member, own) : specOf({ spec: text })
+  const brought = got === undefined ? own : specOf({ spec: got })
+  const earlierSpec = text === undefined ? assumedSpec(member, brought) : specOf({ spec: text })
+  const was = withLaterChanges(earlierSpec, brought, own)
   if (isOfRevision(member, was, own, revision)) return { member }
   const actual = { member: withActualRevision(member, was, own, revision ?? UNKNOWN_REVISION), vm }
   if (isRestore) {
@@ -93,8 +96,39 @@ function afterFailover(site: SiteState, head: Head, earlier: Earlier, actual: Pl
  */
 function assumedSpec(member: Member, own: VmSpec): VmSpec {
   const base = baseOf(member)
-  const kept = slotted(base).filter(({ slot }) => !own.removedDisks?.some((disk) => disk.slot === slot))
+  const removed = slotted({ disks: own.removedDisks ?? [] })
+  const kept = slotted(base).filter((disk) => !removed.some((gone) => isSameDisk(member, disk, gone)))
   return { ...own, disks: kept.length < base.disks.length ? kept : base.disks }
+}
+
+/**
+ * Returns whether a removed disk is this disk of the fleet's files. The slot does not tell, because the site may have
+ * removed a disk of its own there before a revision took that slot. A disk keeps its image and its kind, and never shrinks.
+ * Only the images of system disks and discs change with revisions.
+ */
+function isSameDisk(member: Member, disk: SlottedDisk, gone: SlottedDisk): boolean {
+  if (disk.slot !== gone.slot || (disk.media ?? 'disk') !== (gone.media ?? 'disk')) return false
+  if (disk.media === 'cdrom' || isSystem(member, { disks: [gone] }, gone.slot)) return true
+  return disk.image === gone.image && (disk.image !== undefined || (gone.sizeMiB ?? 0) >= (disk.sizeMiB ?? 0))
+}
+
+/**
+ * Returns the VM's earlier spec with what an operator has changed since the VM got the spec `brought` with its disks.
+ * Those changes then count as local changes, and not as the values of another revision.
+ */
+function withLaterChanges(was: VmSpec, brought: VmSpec, own: VmSpec): VmSpec {
+  const keys = keysBetween(brought, own)
+  const spec = withValuesOf(
+    own,
+    keys.map((key) => ({ key })),
+    was,
+  )
+  // A disk that the failover has replaced still has to be compared, even if an operator has changed it since.
+  const isChanged = ({ slot }: SlottedDisk): boolean =>
+    keys.includes(`disks.${slot}`) && diskIn(was, slot)?.image === diskIn(brought, slot)?.image
+  if (![...slotted(was), ...slotted(own)].some(isChanged)) return spec
+  const disks = [...slotted(was).filter((disk) => !isChanged(disk)), ...slotted(own).filter(isChanged)]
+  return { ...spec, disks: disks.toSorted((a, b) => a.slot - b.slot) }
 }
 
 /**

@@ -158,7 +158,11 @@ export function specBefore(member: Known, own: VmSpec, before: NonNullable<Membe
 }
 
 /** Returns `spec` with the values that `source` has for the keys of these changes. */
-export function withValuesOf(source: VmSpec, changes: readonly LocalChange[], spec: VmSpec): VmSpec {
+export function withValuesOf(
+  source: VmSpec,
+  changes: readonly Pick<LocalChange, 'key'>[],
+  spec: VmSpec,
+): VmSpec {
   if (changes.length === 0) return spec
   const values = flat(spec)
   const given = flat(source)
@@ -167,7 +171,7 @@ export function withValuesOf(source: VmSpec, changes: readonly LocalChange[], sp
   return specOf({ spec: JSON.stringify({ ...nested(values), cloudInit, disks, removedDisks }) })
 }
 
-export const isSystem = ({ systems }: Known, spec: VmSpec, slot: number): boolean =>
+export const isSystem = ({ systems }: Known, spec: Pick<VmSpec, 'disks'>, slot: number): boolean =>
   systemsIn(spec, [slot]).some((each) => systems.includes(each))
 
 /** Returns the "slot image" entries that identify a spec's system disks, as `Member.systems` stores them. */

@@ -8,7 +8,7 @@
 import { type DiskImage, type DiskState, hasImages, imagesOf } from '../../../../protocols/disk-state.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import { SYSTEM_IMAGES_KEPT } from '../../../../protocols/limits.ts'
-import { ok, type Outcome } from '../../../../protocols/outcome.ts'
+import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { type VmChange, whyNoFit } from '../../../state/site-commands/fleets.ts'
 import type { Edition, Head, Member } from '../../../state/site-fleets.ts'
 import type { SiteState, SiteVm } from '../../../state/site.ts'
@@ -168,6 +168,17 @@ export function updated(
   const outcome = merged(member, own, next, target.replace, target.locked)
   if (!outcome.ok) return outcome
   const { base, dropped, noted, spec } = outcome.value
+  // A new disk of the revision would inherit the data of a disk that the site has removed from its slot, and that is not
+  // gone yet.
+  const leaving = slotted({ disks: own.removedDisks ?? [] }).find(
+    ({ slot, volume: name }) => diskIn(spec, slot) && (name !== undefined || !isGap(disks[slot])),
+  )
+  if (leaving !== undefined)
+    return failed({
+      code: 'USAGE',
+      why: `${vm.name} keeps its removed disk ${leaving.slot} until its next start, and the revision needs that slot`,
+      next: `godwit vm restart ${vm.name}`,
+    })
   const systems = slotted(spec).filter(({ slot }) => target.replace.includes(slot) && diskIn(own, slot))
   const hardware = changedKeys(own, specOf({ spec: writeSpec(spec) })).atNextStart
   // cloud-init reads its seed only at the first boot of a disk, so a changed seed needs new system disks too.

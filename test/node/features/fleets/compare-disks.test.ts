@@ -3,9 +3,12 @@ import test from 'ava'
 import { afterReplacement } from '../../../../node/features/fleets/rules/compare-disks.ts'
 import { baseOf } from '../../../../node/features/fleets/rules/local-changes.ts'
 import { fleetAt } from '../../../../node/state/site-fleets.ts'
+import { SITE } from '../../../../node/state/site-machine.ts'
 import type { SiteVm } from '../../../../node/state/site.ts'
 import { slotted } from '../../../../node/vm/disk-slots.ts'
+import type { VmSpec } from '../../../../node/vm/spec.ts'
 import { specOf, writeSpec } from '../../../../node/vm/stored-spec.ts'
+import { must } from '../../../../protocols/outcome.ts'
 import { long } from '../../../tier.ts'
 import { PairMesh } from '../failover/support.ts'
 import { publish } from './publish.ts'
@@ -205,6 +208,65 @@ test('a disk that was removed while the VM was at another site stays a disk that
   const { member: after } = afterReplacement(shops.state, { ...shops.fleet.head, isHeld: true }, placed, 'id')
   t.is(baseOf(after!).disks.length, 2)
 })
+
+test('a disk of the files is not taken for another disk that the site has removed from its slot', (t) => {
+  const shops = new Shops()
+  const [member] = structuredClone(shops.fleet.members)
+  const [, system] = slotted(specOf(shops.till))
+  const removedDisks = [{ slot: 0, sizeMiB: 64 }]
+  const spec = writeSpec({ ...specOf(shops.till), disks: [system!], removedDisks })
+  const placed = { member: { ...member!, replaced: { isRestore: false } }, vm: { ...shops.till, spec } }
+  const { member: after } = afterReplacement(shops.state, { ...shops.fleet.head, isHeld: true }, placed, 'id')
+  // The record says that the VM has yet to get that disk, so the next update adds it.
+  t.deepEqual([slotted(baseOf(after!)).map(({ slot }) => slot), after?.has.digest], [[1], ''])
+})
+
+test("a revision's new disk does not inherit the data of a removed disk in its slot", (t) => {
+  const shops = new Shops()
+  const set = (disks: object[]): void =>
+    void must(shops.typed(shops.at, 'vm.set', { name: 'bb/till', changes: { disks } }))
+  const restart = (): void => void must(shops.typed(shops.at, 'vm.restart', { name: 'bb/till' }))
+  const shown = shops.value<{ spec: VmSpec }>(shops.at, 'vm.show', { name: 'bb/till' }).spec
+  set([...shown.disks, { sizeMiB: 64 }])
+  restart()
+  shops.home.disks.shelf.vms.get(shops.till.id)?.[2]?.written.set(9, Buffer.alloc(4_096, 'scratch'))
+  set(slotted(shown))
+  shops.offer('next', { disks: [{ image: 'base' }, { image: 'next', replace: true }, { size: '64MiB' }] })
+  shops.reach(() => ['blocked', 'baking'].includes(shops.fleet.head.report?.state ?? ''))
+  t.regex(shops.fleet.head.report?.why ?? '', /keeps its removed disk 2 until its next start/)
+  restart()
+  shops.reach(() => shops.end === 'stable', 900)
+  t.is(shops.home.disks.shelf.vms.get(shops.till.id)?.[2]?.written.has(9), false)
+})
+
+test('a change that is committed before the fleet has seen a failover is a local change', (t) => {
+  const shops = new Shops()
+  const state = structuredClone(shops.state)
+  const { id, name } = shops.till
+  const [member] = fleetAt(state, 'till').members
+  member!.replaced = { isRestore: false, was: writeSpec({ ...specOf(shops.till), cpus: 2 }) }
+  const spec = writeSpec({ ...specOf(shops.till), cpus: 3, memoryMiB: 320 })
+  must(SITE.apply(state, { kind: 'vm-spec', vm: id, name, spec }))
+  const entry = afterReplacement(state, shops.fleet.head, { member: member!, vm: state.vms[id]! }, 'id')
+  t.like(specOf({ spec: entry.change?.spec ?? spec }), { cpus: 3, memoryMiB: 320 })
+  t.like(baseOf(entry.member!), { cpus: 1, memoryMiB: 256 })
+})
+
+for (const cpus of [1, 3])
+  test(`a change to ${cpus} CPUs right after a failover outlasts the site's earlier change`, (t) => {
+    const shops = new Shops(REPLICATED)
+    shops.offer('base', { memory: '300MiB' })
+    shops.reach(() => shops.end === 'stable')
+    must(shops.typed(shops.at, 'vm.set', { name: 'bb/till', changes: { cpus: 2 } }))
+    shops.home.cutPower()
+    shops.run(40_000)
+    must(shops.typed(shops.at, 'vm.failover', { name: 'bb/till', force: true }))
+    shops.until('the failover is recorded', () => shops.fleet.members[0]?.replaced !== undefined)
+    must(shops.typed(shops.at, 'vm.set', { name: 'bb/till', changes: { cpus } }))
+    shops.run(2_000)
+    t.like(shops.result(), { revision: 2, memoryMiB: 300 })
+    t.is(specOf(shops.till).cpus, cpus)
+  })
 
 long('an armed VM that fails over during its checks goes back without the snapshot of its lost host', (t) => {
   const shops = new Shops({ protect: { rpo: '0' }, failover: 'automatic' })
