@@ -391,6 +391,13 @@ export const CLAUSE_LENGTH_MAX = 256
 export const WEIGHT_MAX = 1_000
 /** The most VMs of a mesh with `apart` or `together` by site. Every peer keeps about 150 bytes for each. */
 export const TIED_VMS_MAX = 16_384
+/** The most VMs whose bar the mesh remembers, also after their deletion. Every peer keeps about 150 bytes for each. */
+export const BARRED_VMS_MAX = 16_384
+/**
+ * A host that reaches a running twin within this time after its peer has started stops the VM that it has started by
+ * itself. A host that needs longer was cut off, and its VM may have served clients meanwhile.
+ */
+export const TWIN_BOOT_MS = 30_000
 export const DISKS_MAX = 16
 /** The number of times that the memory of a running guest can grow. */
 export const MEMORY_SLOTS = 8

@@ -5,12 +5,14 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Module } from '../ports.ts'
 import type { JobKind } from '../rpc/job-kinds.ts'
+import { unrecordedBars } from '../state/bars.ts'
 import { fleetsOf } from '../state/mesh-fleets.ts'
 import { pinsKeptBy, pinsOf } from '../state/mesh-pins.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { projectsOf } from '../state/projects.ts'
 import { openIn } from '../state/queue.ts'
 import { isWitness } from '../state/site.ts'
+import { hasTwin, justBooted } from '../toolkit/machine-claims.ts'
 import type { Feature } from '../toolkit/feature.ts'
 import type { Context } from './context.ts'
 
@@ -31,6 +33,9 @@ export type FeatureRow = {
 }
 
 const leads = ({ role }: { readonly role: string }): boolean => role === 'leader'
+
+const hasBarsToRecord = ({ agreement: { mesh, site }, config }: Context): boolean =>
+  leads(site) && unrecordedBars(mesh.state, site.state, config.identity.site).length > 0
 
 export const FEATURES = {
   backups: {
@@ -180,7 +185,11 @@ export const FEATURES = {
       Object.values(site.state.sleep ?? {}).some(({ state }) => state !== 'awake') ||
       peersOfSite(mesh.state, config.identity.site).some((peer) => mesh.state.peers[peer]?.sleep),
   },
-  vms: { load: () => import('./vms/feature.ts'), answers: ['guest', 'secrets', 'spec', 'user-data', 'vm'] },
+  vms: {
+    load: () => import('./vms/feature.ts'),
+    answers: ['guest', 'secrets', 'spec', 'user-data', 'vm'],
+    isUsed: (context) => hasBarsToRecord(context) || justBooted(context).some((vm) => hasTwin(context, vm)),
+  },
   volumes: { load: () => import('./volumes/feature.ts'), answers: ['volume'] },
 } satisfies Record<string, FeatureRow>
 

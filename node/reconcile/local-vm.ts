@@ -76,6 +76,8 @@ export type LocalVm = {
   unrecordedUntilMs?: number
   /** Whether an operator asked for a start since this machine booted, which overrides `autostart: false`. */
   isStartRequested: boolean
+  /** Whether the guest's start was its first in this process, the VM had run here before, and no operator has asked since. */
+  isAutostarted?: boolean
   /** The time since which this VM waits for a VM that it depends on; 0 if all its dependencies run. */
   waitingSinceMs: number
 }

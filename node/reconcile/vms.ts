@@ -258,6 +258,13 @@ export class Vms {
     return [...this.#vms.values()].flatMap(({ grant }) => grant ?? [])
   }
 
+  /** Returns the VMs whose guests this host has started by itself, after it had found them off at its own start. */
+  autostarted(): VmId[] {
+    return [...this.#vms.values()].flatMap(({ isAutostarted, vm }) =>
+      isAutostarted && this.hasGuest(vm) ? vm : [],
+    )
+  }
+
   /** Whether the guests that ran before this peer's start are known. */
   get isStarted(): boolean {
     return this.#isStarted
@@ -487,6 +494,7 @@ export class Vms {
       hasPoweredOff: false,
       broughtAs: undefined,
       isStartRequested: true,
+      isAutostarted: false,
     })
     this.reconcile()
   }
@@ -678,6 +686,8 @@ export class Vms {
     const { kind, why } = this.#plan(local)
     if (kind === 'none' || nowMs < local.retryAtMs) return
     if (kind === 'start' && this.#grants.hasUnrecordedDisks(local)) return this.#grants.update(local)
+    if (kind === 'start')
+      local.isAutostarted = local.boot === undefined && local.grant?.boot !== '' && !local.isStartRequested
     local.operation = kind
     local.whyOperation = why
     const origin = local.grant?.origin?.id

@@ -286,8 +286,21 @@ export const PEER_QUESTIONS = {
     }),
     askers: 'mesh',
   },
-  /** Tells whether a job of this peer is bringing back a VM with the same machine identity as the VM with this id. */
-  'vm.claimed': { params: named, answer: z.object({ isClaimed: z.boolean() }), askers: 'mesh' },
+  /** Tells whether a command at this peer is starting a VM with the same machine identity as the VM with this id. */
+  'vm.claimed': {
+    params: named,
+    answer: z.object({
+      isClaimed: z.boolean(),
+      /**
+       * The other VMs with that identity that run on this host, named with their site. `mayYield` marks a VM that its
+       * host has just started by itself, and would stop for a twin (node/features/vms/twin-boots.ts).
+       */
+      twins: z
+        .array(z.object({ id: z.string().regex(VM_ID), name: z.string().max(256), mayYield: z.boolean() }))
+        .optional(),
+    }),
+    askers: 'mesh',
+  },
   /** Lists a page of the VMs of this host or site, for VMs that gossip leaves out. */
   'vm.page': {
     params: z.strictObject({

@@ -14,6 +14,7 @@ import { VIEWERS } from './mesh-commands/viewer-tokens.ts'
 import { emptyMesh, isRemoved, meshState, type MeshState } from './mesh.ts'
 import { forbidden, type Proposal } from './proposers.ts'
 import { answeredAt } from './released/refusals.ts'
+import { BARS } from './mesh-commands/bars.ts'
 import { TIES } from './mesh-commands/ties.ts'
 import { NETWORK_ACCESS } from './mesh-commands/network-access.ts'
 import { NETWORK_COMMANDS } from './mesh-commands/networks.ts'
@@ -38,6 +39,7 @@ const rows = {
   ...SITE_RIGHTS_COMMANDS,
   ...PIN_COMMANDS,
   ...ARMINGS,
+  ...BARS,
 }
 
 export type MeshCommand = CommandOf<typeof rows>

@@ -17,6 +17,7 @@ import {
   QUIET,
   REMOVERS,
   REPEATED_JOINS,
+  SAFE_DEFAULTS,
   SITE_FAILOVER,
   SITE_RIGHTS,
   UNATTENDED,
@@ -25,6 +26,7 @@ import {
 } from '../../protocols/features.ts'
 import { name, type PeerId, peerId, siteId, siteIdOfVm, ulid, type VmId, vmId } from '../../protocols/ids.ts'
 import {
+  BARRED_VMS_MAX,
   DEPARTED_MAX,
   DEPUTIES_MAX,
   OPERATORS_MAX,
@@ -172,6 +174,9 @@ export const tiedFields = {
   ties: list(record({ kind: oneOf('apart', 'together'), ...tieTerms }), 2 * RULES_MAX),
 }
 
+/** The key `barred` of a spec, whose 160 characters may each take two code units. */
+export const barText = text(320)
+
 const stateShape = record({
   mesh: text(26, 0),
   /**
@@ -288,6 +293,8 @@ const stateShape = record({
   pins: since(IMAGE_COPIES, optional(meshPins)),
   /** The newest arming of each VM that has had `failover: site`. Read it with site-leases.ts. */
   armings: since(SITE_FAILOVER, optional(dictionary(meshArming, 2 ** 20))),
+  /** Why each barred VM may not start, also after its deletion (bars.ts). */
+  bars: since(SAFE_DEFAULTS, optional(dictionary(barText, BARRED_VMS_MAX))),
 })
 
 type Fields = Of<typeof stateShape>

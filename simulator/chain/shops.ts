@@ -92,6 +92,8 @@ export class Shops {
   readonly recovered = new Set<string>()
   /** When each host last woke from a suspend. */
   readonly wokeMs = new Map<SimHost, number>()
+  /** When each VM last ran beside a twin on a host whose peer had only just started. Such a host may stop the VM. */
+  readonly bootedBesideTwin = new Map<string, number>()
   /**
    * Whether the simulated shops (branch sites) have limited rights, so that only the site `office` is trusted. This is
    * so in half of the seeds.

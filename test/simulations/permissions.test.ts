@@ -278,6 +278,7 @@ const MESH_LIES: {
   'move-cancel': [{ m: ULID, vm: web, epoch, why: 'x', force: true }, true],
   'move-wish': [{ m: ULID, vm: web, wanted: 'stopped', kill: true, atMs: 0 }, false],
   'vm-withhold': [{ vm: web }, true],
+  'vm-bar': [{ vm: web, why: 'sold' }, true],
   'lease-arm': [{ vm: web, epoch, n: 1, holder: victim, generation: 0 }, true],
   'lease-disarm': [{ vm: web, epoch, n: 1 }, true],
   'queue-add': [

@@ -61,6 +61,7 @@ export const OF_LIMITED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand
   // A site that is limited while one of its VMs is armed must still be able to disarm it.
   'lease-disarm': own,
   'vm-ties': own,
+  'vm-bar': own,
   'queue-take': own,
   'queue-end': own,
   'move-wish': ({ moves }, { m, vm }) => operator(moves[vm]?.m === m ? moves[vm].from : moves[vm]?.to),

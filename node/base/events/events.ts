@@ -272,6 +272,11 @@ export const EVENTS = {
     'warn',
     ({ name, of }) => `${name} is a fork of VM ${of}, whose host is lost`,
   ),
+  'vm-twin-runs': ofFailover<{ twin: string }>(
+    'warn',
+    ({ name, twin }) =>
+      `${name} was stopped again after its host's boot, because ${twin} runs with the same addresses`,
+  ),
   'replica-late': ofProtection<Why & { rpo: string }>(
     'warn',
     ({ name, rpo, why }) => `a replica of ${name} is more than ${rpo} behind: ${why}`,

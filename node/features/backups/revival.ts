@@ -63,7 +63,7 @@ function* reviveHere(context: Context, job: Job, point: Point, start: boolean): 
   yield* claimMachine(context, job, { id: point.vm, name: point.name, getsNewId: true })
   const { dropped, spec } = specHere(context, point)
   const twin = { as: point.name, isolated: false, isTwin: true, start }
-  const { id, on, renamed } = yield* createFrom(context, job, point, twin, spec)
+  const { barred, id, on, renamed } = yield* createFrom(context, job, point, twin, spec)
   return {
     ...describePoint(point),
     id,
@@ -71,6 +71,7 @@ function* reviveHere(context: Context, job: Job, point: Point, start: boolean): 
     on,
     ...(!start && { state: 'stopped' }),
     ...(renamed && { renamed }),
+    ...(barred && { barred }),
     ...(dropped.length > 0 && { without: dropped.join(', ') }),
   }
 }

@@ -9,6 +9,7 @@ import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
+import { withBar } from '../../state/bars.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { atHost, passTo, SETTLE_MS, withParams } from '../../toolkit/forwarding.ts'
@@ -96,9 +97,10 @@ export function* createFrom(
   job: Job,
   point: Point,
   { as, host, isDrill, isolated, isTwin = false, start, replaces }: NewVm,
-  spec = copiedSpec(specOf(point), as, isolated),
+  written = copiedSpec(specOf(point), as, isolated),
 ): Routine<JobResult & { id: string; on: string }> {
   job.endIfCancelled(`the copy of ${point.name}`)
+  const spec = isTwin ? withBar(context.agreement.mesh.state, point.vm, written) : written
   const { userData, ...origin } = { ...originOf(job.id, point), lineage: [] }
   const terms = {
     spec: writeSpec(spec),
@@ -126,8 +128,9 @@ export function* createFrom(
   })
   const vm = yield* untilCreated(context, id, as)
   const on = uniqueNameOf(context, vm.host)
+  const { barred } = spec
   const renamed = renamedVolumes(spec, specOf(vm)).join('; ')
-  return { ...describePoint(point), copy: as, id, on, ...(renamed && { renamed }) }
+  return { ...describePoint(point), copy: as, id, on, ...(renamed && { renamed }), ...(barred && { barred }) }
 }
 
 function untilCreated(context: Context, id: VmId, name: string): Routine<SiteVm> {

@@ -5,6 +5,7 @@
 import type { Feature } from '../../toolkit/feature.ts'
 import { GUEST_ACCESS } from './access.ts'
 import { VM_LIST } from './all-vms.ts'
+import { BAR_RECORDS } from './bar-records.ts'
 import { VM_CHANGES } from './changes.ts'
 import { VM_CREATION } from './creation.ts'
 import { VM_DELETION } from './deletion.ts'
@@ -14,6 +15,7 @@ import { VM_PLUG } from './plug.ts'
 import { VM_POWER } from './power.ts'
 import { VM_SECRETS } from './secrets.ts'
 import { VM_DETAIL } from './show.ts'
+import { TWIN_BOOTS } from './twin-boots.ts'
 import { USER_DATA } from './user-data.ts'
 import type { Context } from './context.ts'
 
@@ -32,4 +34,5 @@ export const FEATURE = {
     ...VM_SECRETS,
     ...VM_SEARCH,
   },
+  loops: [BAR_RECORDS, TWIN_BOOTS],
 } satisfies Feature<Context>

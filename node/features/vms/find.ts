@@ -12,6 +12,7 @@ import { catchUpBriefly } from '../../toolkit/resolver.ts'
 import { isSameMachine } from '../../vm/twins.ts'
 import type { Context, Handlers } from './context.ts'
 import { isLostAtHost } from './list.ts'
+import { twinsHere } from './twin-boots.ts'
 
 export const VM_SEARCH = {
   *'vm.find'(context, { params: { name: typed } }) {
@@ -32,7 +33,10 @@ export const VM_SEARCH = {
     return { ...(found.ok && { vm: told(found.value) }), ...machine, isStale: !isCurrent }
   },
 
-  'vm.claimed': (context, { params: { name } }) => ({ isClaimed: isClaimed(context, name) }),
+  'vm.claimed': (context, { params: { name } }) => ({
+    isClaimed: isClaimed(context, name),
+    twins: twinsHere(context, name),
+  }),
 } satisfies Handlers
 
 /**

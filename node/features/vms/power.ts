@@ -15,12 +15,11 @@ import type { Call } from '../../rpc/call.ts'
 import type { VmView } from '../../rpc/views.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { atHost, SETTLE_MS } from '../../toolkit/forwarding.ts'
-import { isHostLost, reportedVms, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { checkNoTwinRuns } from '../../toolkit/resolver.ts'
+import { isHostLost, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { hasTwin, withMachine } from '../../toolkit/machine-claims.ts'
 import { poolIn } from '../../vm/pools.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { isSameMachine } from '../../vm/twins.ts'
 import { confirmedAtHost } from '../older-peers/missing-checks.ts'
 import { checkPoolRoom } from './pool-room.ts'
 import { showVm, wantedNow } from './list.ts'
@@ -50,8 +49,8 @@ export const VM_POWER = {
     yield* checkBar(context, vm)
     if (force) claim(context, vm)
     yield* waitUntilReleased(context, vm, force)
-    if (!force) yield* checkTwins(context, vm)
-    return yield* setWanted(context, vm, 'running')
+    const start = setWanted(context, vm, 'running')
+    return yield* force ? start : withoutTwin(context, vm, start)
   },
 
   *'vm.stop'(context, call) {
@@ -65,9 +64,9 @@ export const VM_POWER = {
     yield* checkBar(context, vm)
     yield* waitUntilReleased(context, vm)
     yield* checkPoolRoom(context, vm, poolIn(vm))
-    if (wantedNow(context, vm) !== 'stopped') return yield* restart(context, vm, call.params.kill)
-    yield* checkTwins(context, vm)
-    return yield* setWanted(context, vm, 'running')
+    const isStopped = wantedNow(context, vm) === 'stopped'
+    const start = isStopped ? setWanted(context, vm, 'running') : restart(context, vm, call.params.kill)
+    return yield* withoutTwin(context, vm, start)
   },
 
   /** Resets a guest. A paused guest is also resumed, because it would not boot otherwise. */
@@ -95,12 +94,16 @@ function* checkBar(context: Context, vm: SiteVm): Routine {
 }
 
 /**
- * Refuses to start a VM while its twin (the same machine under another VM id, such as a fork) runs. Other sites are
- * asked only if some site has reported a twin, so that ordinary starts do not wait for them.
+ * Runs `start`, unless the VM is off and its twin (the same machine under another VM id, such as a fork) runs or is being
+ * started. Other sites are asked only if some site has reported a twin, so that ordinary starts do not wait for them.
  */
-function* checkTwins(context: Context, vm: SiteVm): Routine {
-  const hasTwin = reportedVms(context).some(({ id }) => id !== vm.id && isSameMachine(id, vm.id))
-  if (hasTwin && wantedNow(context, vm) !== 'running') yield* checkNoTwinRuns(context, vm)
+function withoutTwin(context: Context, vm: SiteVm, start: Routine<VmView>): Routine<VmView> {
+  const { id, host, name } = vm
+  // A VM that is meant to run may be off, for example after a reboot without `autostart`.
+  const isOff =
+    wantedNow(context, vm) !== 'running' ||
+    (host === context.config.identity.peer && !context.vms.hasGuest(id))
+  return isOff && hasTwin(context, id) ? withMachine(context, { id, name }, start) : start
 }
 
 function* restart(context: Context, vm: SiteVm, kill: boolean): Routine<VmView> {

@@ -109,6 +109,7 @@ export class Changes {
     for (const [key, value] of Object.entries(order.sets ?? {})) {
       if (this.#takenOver.has(vm.id) && BY_TAKEOVER.test(key)) continue
       if (key === 'wanted' && this.#isOverruled(order, vm, others)) continue
+      if (key === 'wanted' && (this.#shops.bootedBesideTwin.get(vm.id) ?? 0) > order.typedMs) continue
       const found = aspects[key] ?? ''
       if (found !== value && !others.some((other) => allows(other, key, found)))
         this.#flag('false success', vm.address, `${key} is "${found}" after ${order.text}`)
@@ -139,6 +140,8 @@ export class Changes {
       this.#orders.about(vm.id).some((order) => allows(order, 'host', ''))
     )
       return true
+    // A host that has just booted stops its VM again if a twin of that VM runs.
+    if (key === 'wanted' && value === 'stopped' && this.#shops.bootedBesideTwin.has(vm.id)) return true
     // If a start or stop comes after a move has committed (its `take` entry), the VM arrives in the power state that
     // the source offered, and the command is forwarded to it. `end` checks that the command took effect.
     if (key === 'wanted' && before.site !== vm.site && this.#overtaken.has(before.record.move?.m ?? ''))

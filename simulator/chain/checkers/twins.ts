@@ -3,6 +3,8 @@
  * machine, with its MAC address.
  */
 import { macOf } from '../../../node/vm/mac.ts'
+import { isSameMachine } from '../../../node/vm/twins.ts'
+import { TWIN_BOOT_MS } from '../../../protocols/limits.ts'
 import type { Flag, Order, Orders } from '../orders.ts'
 import type { Guest, Shops } from '../shops.ts'
 
@@ -21,6 +23,12 @@ export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
   for (const { host, spec } of guests)
     if (spec.barred !== undefined)
       flag('runs barred', `${host.terms.site}/${spec.name}`, `on ${host.terms.name}`)
+  for (const { host, vm } of guests) {
+    const peer = host.node?.context
+    const hasBooted = peer !== undefined && peer.ports.clock.nowMs() - peer.startedMs < TWIN_BOOT_MS
+    if (hasBooted && guests.some((other) => other.vm !== vm && isSameMachine(other.vm, vm)))
+      shops.bootedBesideTwin.set(vm, shops.world.nowMs)
+  }
   for (const identityOf of [({ vm }: Guest): string => vm, machineOf])
     for (const twins of Map.groupBy(guests, identityOf).values()) {
       if (twins.length < 2) continue

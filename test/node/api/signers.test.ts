@@ -29,7 +29,7 @@ const OPEN_COMMANDS = {
   'a peer or site speaks of itself':
     'found peer-update peer-sleep presented blocks-grant blocks-report address-return queue-take queue-end',
   "only the VM's home, or the destination that it has named, may":
-    'move-take move-cancel vm-deleted vm-withhold vm-ties',
+    'move-take move-cancel vm-deleted vm-withhold vm-ties vm-bar',
   "only the VM's home may arm it, and a disarming takes nothing": 'lease-arm lease-disarm',
   'the site ignores it, unless its own log agrees': 'move-intend move-wish',
   'operators at other machines need signatures': 'operator-admit operator-remove operator-set',

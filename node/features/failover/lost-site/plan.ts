@@ -16,10 +16,12 @@ import { whyPortTaken } from '../../../placement/taken-ports.ts'
 import type { Params } from '../../../rpc/operations.ts'
 import type { RecoveryPlan, VmRecovery } from '../../../rpc/operations/lost-site.ts'
 import type { PointView } from '../../../rpc/operations/points.ts'
+import { withBar } from '../../../state/bars.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import type { SiteState } from '../../../state/site.ts'
 import { uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { checkNoTwinRuns } from '../../../toolkit/resolver.ts'
+import { whyBarred } from '../../../vm/barred.ts'
 import { freeNames } from '../../../vm/free-names.ts'
 import { inStartOrder } from '../../../vm/start-order.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
@@ -198,10 +200,11 @@ function* placeAll(
   const site = { ...agreement.site.state, vms: { ...agreement.site.state.vms } }
   const mesh = { ...agreement.mesh.state, homes: { ...agreement.mesh.state.homes } }
   const allowed = hosts.filter((host) => host.id === (order.host ?? host.id))
-  function* stepOf({ found, id, name, point, sealed, start, view, ...stored }: Candidate): Routine<Step> {
+  function* stepOf({ found, id, name, point, sealed, view, ...stored }: Candidate): Routine<Step> {
     const holders = found.holders.map(({ peer }) => peer)
     const as = names.get(name) ?? name
-    const { devices, ...old } = specOf(stored)
+    const { devices, ...old } = order.drill ? specOf(stored) : withBar(mesh, id, specOf(stored))
+    const start = stored.start && (order.drill || old.barred === undefined)
     const spec = writeSpec({
       ...old,
       name: as,
@@ -246,6 +249,7 @@ function* placeAll(
     site.vms[id] = { ...record, host, epoch: point.epoch, kill: false, deleting: false }
     const why = [
       devices && `it comes without its devices: ${devices.join(', ')}`,
+      !order.drill && whyBarred(old)?.why,
       sealed && `it starts only after \`godwit vm seal ${as}\`: ${sealed}`,
     ]
       .filter(Boolean)
