@@ -70,6 +70,8 @@ const DISKS_MS = 2_000
 
 /** The longest wait for a fleet to look at the new disks of its VM, which takes the site's leader about a second. */
 const FLEET_MS = 3_000
+/** The time in which the leader learns that a guest on another host has ended. */
+const REPORT_MS = 2_000
 
 type Change = Params<'vm.set'>
 type Changed = Answer<'vm.set'>
@@ -145,6 +147,9 @@ export function* changeAtLeader(
     agreement.site.state.vms[id] ?? refuse({ code: 'NOT_FOUND', what: 'vm', name: id })
   // After a failover, a fleet first puts the site's earlier changes back. Until then a new value may look as if it were set.
   yield* poll(FLEET_MS, () => !awaitsFleet(agreement.site.state, id))
+  // `vm stop` ends at the VM's host, whose report may reach this leader a moment after the next command.
+  if (typeof params.changes['barred'] === 'string')
+    yield* poll(REPORT_MS, () => showVm(context, current()).state !== 'stopping')
   const abilities = yield* learnAbilities(context, Object.hasOwn(params.changes, 'nics'))
   const disks = Object.hasOwn(params.changes, 'disks') ? yield* learnDisks(context, current()) : undefined
   const learnt = { abilities, disks }
