@@ -52,6 +52,7 @@ import { carryLogs } from './drivers/guest-access/log-carrying.ts'
 import { MovedLogs } from './drivers/guest-access/moved-logs.ts'
 import { type ContainerDriver, containerDriver } from './drivers/container/driver.ts'
 import { openPools, type Room } from './drivers/common/pools.ts'
+import { LoopbackGuard } from './drivers/common/loopback-guard.ts'
 import { turnsByKey } from './drivers/common/waits.ts'
 import { mergeSizesOf } from './drivers/qemu/disks/merging/policy.ts'
 import { openQemu } from './drivers/qemu/driver.ts'
@@ -193,6 +194,8 @@ async function openAll(
   const routers = routersOnDemand({ peer: identity.peer, seed: seedOf(privateKey), underlay: tunnels })
   closers.push(() => routers.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
+  const loopback = await openLoopbackGuard(config, events, note)
+  closers.push(() => loopback.close())
   const starts = turnsByKey<string>()
   const mergeSizes = mergeSizesOf(config.store.mergeAfter, config.store.mergeStep)
   const connectQemu = await openQemu(
@@ -205,6 +208,7 @@ async function openAll(
       listen: config.listen,
       copyPorts: config.copyPorts,
       devices: config.devices,
+      loopback,
       starts,
     },
     closers,
@@ -252,6 +256,7 @@ async function openAll(
     folders: config.folders,
     stores,
     taps: routers,
+    loopback,
     starts,
   })
   closers.push(() => container.close())
@@ -308,6 +313,22 @@ async function openAll(
         }),
     },
   }
+}
+
+async function openLoopbackGuard(
+  { copyPorts, dataDir, loopbackPorts }: Config,
+  events: EventLog,
+  note: (text: string) => void,
+): Promise<LoopbackGuard> {
+  const guard = new LoopbackGuard({
+    dataDir,
+    copyPorts,
+    loopbackPorts,
+    note,
+    onRefused: (refusal) => events.record('vm-loopback-refused', refusal),
+  })
+  await guard.open()
+  return guard
 }
 
 async function hostChecksOf({ hostChecks, hostCheckSeconds }: Config, events: EventLog, peer: string) {

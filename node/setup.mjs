@@ -28,6 +28,7 @@ const TOOLS = [
   ['qemu-storage-daemon', 'qemu-system-common'],
   ['ip', 'iproute2'],
   ['tc', 'iproute2'],
+  ['passt', 'passt'],
   // Networks between sites need root, and so do their tests, so only root gets these tools.
   ...(process.platform === 'linux' && process.getuid() === 0
     ? [

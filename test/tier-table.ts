@@ -59,7 +59,7 @@ const TABLE: Table = {
     '{drills,kvm,models,transfers,upgrade}/',
     'docs/commands',
     // Real peers for what other files test with fewer processes.
-    'e2e/{acknowledged,disk-full,first-release,images,join,replaced-alone,startup,unwritable-host}',
+    'e2e/{acknowledged,disk-full,first-release,images,join,loopback,replaced-alone,startup,unwritable-host}',
     'lab/{lab,nat}',
     'migration/gateway/gateway',
     // Further cases of two recoveries of one log. rival-generations.test.ts, and the scenarios `recover` and `restore`, stay in CI.

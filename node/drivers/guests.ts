@@ -8,6 +8,7 @@ import type { Epoch } from '../../protocols/epoch.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { ProcessUsage } from '../base/processes.ts'
 import type { VmSpec } from '../vm/spec.ts'
+import type { LoopbackOpen } from '../vm/vm-marks.ts'
 
 /** The state of a machine. A `held` machine has a moving guest's memory, but its CPUs do not run (guest-transfer.ts). */
 type MachineState = 'running' | 'paused' | 'held'
@@ -53,6 +54,8 @@ export type Machine = {
   readonly startedAt?: string
   /** Why the guest's process runs as root. Absent if it does not. */
   readonly whyRoot?: string
+  /** Why the guest can reach its host's loopback through a NIC behind NAT. Absent if it cannot. */
+  readonly loopbackOpen?: LoopbackOpen | undefined
 }
 
 export type MachineConfig<Handle = unknown> = {
@@ -80,6 +83,8 @@ export type MachineEvent =
     }
   /** The guest was paused or resumed. */
   | { readonly kind: 'changed'; readonly machine: Machine }
+  /** The host may have gained or lost the means to keep the guest from its loopback. */
+  | { readonly kind: 'loopback'; readonly vm: VmId; readonly open: LoopbackOpen | undefined }
   /** The driver has discovered a guest that this process has not started, and that `inspect` has not returned. */
   | { readonly kind: 'found'; readonly machine: Machine }
   /** `inspect` cannot tell whether the VM has a guest, or cannot take charge of it. */

@@ -38,6 +38,8 @@ const DEPENDS = [
   'libc6 (>= 2.28)',
   'libgcc-s1',
   'libstdc++6 (>= 8)',
+  // It keeps guests behind NAT from the host's loopback.
+  'nftables',
   // Proxmox's QEMU conflicts with both of Debian's packages, and has their programs.
   'qemu-utils | pve-qemu-kvm',
 ]
@@ -195,7 +197,7 @@ Maintainer: Godwit <godwit@localhost>
 Installed-Size: ${installedKiB}
 Depends: ${DEPENDS.join(', ')}, ${GUESTS[arch].depends}
 Recommends: ${RECOMMENDS.join(', ')}, ${GUESTS[arch].recommends}
-Suggests: dnsmasq-base, guestfish, jq, kmod, nftables, squashfs-tools-ng, swtpm, wireguard-go, wireguard-tools, ${GUESTS[arch].suggests}
+Suggests: dnsmasq-base, guestfish, jq, kmod, passt, squashfs-tools-ng, swtpm, wireguard-go, wireguard-tools, ${GUESTS[arch].suggests}
 Section: admin
 Priority: optional
 Description: ${about().description}

@@ -8,7 +8,7 @@
  */
 import type { Words } from '../../protocols/phrases.ts'
 import { CAPACITY } from '../state/capacity.ts'
-import { whyNoMember, whyUnable } from './needs.ts'
+import { whyNoMember, whyNoNat, whyUnable } from './needs.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { causeOfUnmet, rulesOf, whyTied, whyUnmet } from './rules.ts'
 import { whyNotEmulated } from './architectures.ts'
@@ -48,6 +48,7 @@ export const FILTERS: readonly Filter[] = [
         ? undefined
         : whyUnable(spec, published.abilities, logs?.mesh),
   },
+  { name: 'NAT', refuse: whyNoNat, cause: () => 'host-lacks' },
   { name: 'networks', refuse: whyNoMember },
   { name: 'devices', refuse: whyNoDevice },
   {

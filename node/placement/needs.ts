@@ -117,6 +117,21 @@ export function whyNoNetwork(
   return lan && `has the LAN ${lan}, which overlaps network ${name} (${subnet})`
 }
 
+/**
+ * Refuses a new guest behind NAT on a host whose loopback it could reach. A VM that moves or comes back from a loss is
+ * not refused, because it would otherwise stay down; it is reported as a problem.
+ */
+export function whyNoNat({ published }: Host, { isNew, spec }: PlaceRequest): string | undefined {
+  const lack = published?.abilities?.noNatRule
+  if (lack === undefined || isNew !== true || spec === undefined) return undefined
+  const parsed = specOf({ spec })
+  if (!parsed.nics.some(({ kind }) => kind === 'user')) return undefined
+  const refusal = `cannot keep a guest behind NAT from its loopback: ${lack.why}`
+  if (sharesKernel(parsed)) return refusal
+  if (driverOf(parsed) !== QEMU || lack.whyNoPasst === undefined) return undefined
+  return [refusal, lack.whyNoPasst].filter(Boolean).join('; ')
+}
+
 export function whyNoMember({ id, logs }: Host, { spec }: PlaceRequest): string | undefined {
   const site = logs?.mesh.sites[logs.mesh.peers[id]?.site ?? '']
   if (logs === undefined || spec === undefined || site?.limits === undefined) return undefined

@@ -39,6 +39,13 @@ export function noteChange(local: LocalVm, machine: Machine, events: Events): bo
   return true
 }
 
+/** Records why a guest can reach its host's loopback, if it can. Returns false if that is no news. */
+export function noteLoopback(local: LocalVm | undefined, loopbackOpen: Machine['loopbackOpen']): boolean {
+  if (local?.machine === undefined || local.machine.loopbackOpen === loopbackOpen) return false
+  local.machine = { ...local.machine, loopbackOpen }
+  return true
+}
+
 /** Records the end of a guest. Returns false if the report is not about the VM's current guest. */
 export function noteExit(
   local: LocalVm,

@@ -104,7 +104,10 @@ function reasonFor(local: LocalVm, sources: Sources): Pick<LocalView, 'cause' | 
 }
 
 function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
-  const marks = machine?.whyRoot === undefined ? {} : { asRoot: true }
+  const marks = {
+    ...(machine?.whyRoot !== undefined && { asRoot: true }),
+    ...(machine?.loopbackOpen && { loopbackOpen: machine.loopbackOpen }),
+  }
   if (grant === undefined || !hasSpec(machine) || machine.spec === grant.spec) return marks
   const { cpus, memoryMiB } = agreedSpec(machine)
   const next = agreedSpec(grant)

@@ -38,7 +38,7 @@ import {
   prepareCopy,
 } from './actions.ts'
 import { Grants, recover } from './grants.ts'
-import { noteChange, noteExit, noteFailure, noteFound } from './guest-events.ts'
+import { noteChange, noteExit, noteFailure, noteFound, noteLoopback } from './guest-events.ts'
 import { GuestSearch } from './guest-search.ts'
 import {
   hasGivenUp,
@@ -771,6 +771,7 @@ export class Vms {
       const local = machine.state === 'held' ? this.#local(machine.vm) : this.#vms.get(machine.vm)
       if (local !== undefined && noteChange(local, machine, events)) this.#deps.changed()
     }
+    if (event.kind === 'loopback' && noteLoopback(this.#vms.get(event.vm), event.open)) this.#deps.changed()
     if (event.kind !== 'exited') return
     const local = this.#vms.get(event.vm)
     if (local !== undefined) local.isPoweringOff ||= this.#inheritsShutdown(local)

@@ -295,6 +295,10 @@ export const vmView = z.object({
     .optional()
     .describe('its guest runs without this device'),
   asRoot: z.boolean().optional().describe('its QEMU runs as root; `godwit doctor` on its host says why'),
+  loopbackOpen: z
+    .string()
+    .optional()
+    .describe("why its guest can reach the host's loopback: `until-restart` or `host-lacks`"),
   safeAt: z
     .string()
     .optional()

@@ -61,6 +61,8 @@ export type VmMarks = {
   readonly slow?: boolean | undefined
   readonly deviceFault?: { readonly device: string; readonly why: string } | undefined
   readonly asRoot?: boolean | undefined
+  /** A `LoopbackOpen`, or a code of a later release. */
+  readonly loopbackOpen?: string | undefined
   readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
   readonly backupFault?:
     | {
@@ -77,6 +79,9 @@ export type VmMarks = {
     | undefined
 }
 
+/** Why a guest behind NAT can reach its host's loopback: it needs a restart, or its host has no means against that. */
+export type LoopbackOpen = 'until-restart' | 'host-lacks'
+
 /** Returns the marks (the fields for a VM's unusual conditions) that are set, without the other fields of `vm`. */
 export function marksOf(vm: VmMarks | undefined) {
   const { asRoot, backupFault, copy, deviceFault, health, runsWith, safeAt, slow, takeover, unprotected } =
@@ -88,6 +93,7 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(vm?.incomplete && { incomplete: withoutUnset(vm.incomplete) }),
     ...(deviceFault && { deviceFault }),
     ...(asRoot && { asRoot }),
+    ...(vm?.loopbackOpen && { loopbackOpen: vm.loopbackOpen }),
     ...(runsWith && { runsWith }),
     ...(backupFault && { backupFault: withoutUnset(backupFault) }),
     ...(takeover && { takeover }),

@@ -95,6 +95,11 @@ const abilities = record({
    * the host's IPv4 addresses with their prefixes. Releases without networks omit it.
    */
   networks: optional(record({ lacks: looseList(text(32), 16), lans: looseList(text(18), HOST_LANS_MAX) })),
+  /**
+   * Set if the host cannot keep guests behind NAT from its loopback with nftables. `whyNoPasst` is set if its VMs cannot
+   * use passt instead.
+   */
+  noNatRule: optional(record({ why: clipped(200), whyNoPasst: optional(clipped(200)) })),
   /** The host's drivers other than QEMU. `lacks` is the reason why a driver cannot currently start guests. */
   runtimes: optional(looseList(record({ name: text(32), lacks: optional(text(800)) }), 32)),
   /**
@@ -262,6 +267,8 @@ const vmMarks = {
   lacksDisks: optional(record({ hasPoint: boolean })),
   /** Whether the VM's QEMU process runs as root. */
   asRoot: optional(boolean),
+  /** Why the guest can reach its host's loopback: `until-restart` or `host-lacks`. */
+  loopbackOpen: optional(text(32)),
   /** A device that the VM should have, but without which its guest is running. */
   deviceFault: optional(deviceFault),
   /** The CPUs and memory of the running guest, while a different size waits for the next start. */

@@ -31,7 +31,7 @@ export async function runRows(source: string, rounds: number): Promise<Row[]> {
       must(await mesh.godwit(peer, [...line.split(' '), ...more], { limitMs: SLOW_MS }))
     await godwit('image import app', source)
     const made = await godwit(
-      'run app --image app --memory 256MiB --volume data:/data --entrypoint sh -o json --',
+      'run app --image app --memory 256MiB --nic none --volume data:/data --entrypoint sh -o json --',
       ...COMMAND,
     )
     const log = join(peer.folder, 'containers', itemOf<{ id: string }>(made).id, 'serial.log')

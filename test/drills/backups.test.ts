@@ -1,4 +1,5 @@
 /** Backups of a real guest that counts on its disk, to a folder and to a real S3 server, and a drill of a Debian server; by the command line. */
+import '../own-network.ts'
 import { once } from 'node:events'
 import {
   cpSync,

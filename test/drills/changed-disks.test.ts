@@ -1,4 +1,5 @@
 /** The disks of a real guest are changed, exported and imported, by the command line. Live moves under TCG need QEMU 10. */
+import '../own-network.ts'
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

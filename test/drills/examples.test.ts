@@ -1,4 +1,5 @@
 /** The examples of docs/guides/tools.md, each with its real program and real peers. It needs root. */
+import '../own-network.ts'
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'

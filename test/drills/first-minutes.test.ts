@@ -2,6 +2,7 @@
  * What the README shows first, with a real Debian from a mirror on loopback: a shell in a guest, a second site, and then in Chromium a
  * snapshot, a live move with the console open, and a restore. It logs how long each part takes.
  */
+import '../own-network.ts'
 import { join } from 'node:path'
 import ava, { type ExecutionContext } from 'ava'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'

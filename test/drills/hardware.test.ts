@@ -1,4 +1,5 @@
 /** Hardware for Windows and arm64, with real peers, QEMU, swtpm and Debian's signed Linux. Needs root. */
+import '../own-network.ts'
 import { execFileSync } from 'node:child_process'
 import {
   chmodSync,
@@ -15,6 +16,7 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
+import { online } from '../guest/online.ts'
 import { unpackState } from '../../node/vm/firmware-state.ts'
 import { killGuests, machinesIn, Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { buildGuestImage } from '../guest/guest.ts'
@@ -42,7 +44,7 @@ function stage(t: ExecutionContext) {
     refusal: (peer: Peer, line: string) => run(peer, line).then(({ code, err }) => (code === 0 ? '' : err)),
     /** It sees the firmware in a mount namespace of its own. */
     host: (name: string, site: string, { firmware = 'ovmf', path = process.env['PATH'], env = '' } = {}) => {
-      const share = execFileSync(join(import.meta.dirname, '../guest/ovmf.sh'), [firmware], {
+      const share = execFileSync(...online(join(import.meta.dirname, '../guest/ovmf.sh'), [firmware]), {
         encoding: 'utf8',
       }).trim()
       const line = `mount -t overlay -o lowerdir=${share}:/usr/share overlay /usr/share && ${env} PATH=${path} exec "$@"`

@@ -1,4 +1,5 @@
 /** The package for laptops, installed by npm, with logins to two meshes of real peers. */
+import '../own-network.ts'
 import { type ChildProcess, execFileSync } from 'node:child_process'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

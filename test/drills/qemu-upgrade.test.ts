@@ -3,6 +3,7 @@
  * installed QEMU, whose files are replaced as dpkg does it. The first test does the upgrade.
  * It needs root, and Debian 12.
  */
+import '../own-network.ts'
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'

@@ -1,4 +1,5 @@
 /** Real guests in the web console, with Chromium: one is created from the catalog, and several get one command. */
+import '../own-network.ts'
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import ava, { type ExecutionContext } from 'ava'

@@ -1,4 +1,5 @@
 /** Real guests that fail their checks or let their watchdog fire, and `godwit wait`. */
+import '../own-network.ts'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test from 'ava'

@@ -6,6 +6,7 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { online } from './online.ts'
 
 /** The server takes two to six minutes on an idle machine. */
 const BUILD_MS = 30 * 60_000
@@ -39,7 +40,7 @@ export async function built(name: string, format: string, args: readonly string[
   await mkdir(cache, { recursive: true })
   const folder = await mkdtemp(join(tmpdir(), 'godwit-server-'))
   try {
-    await promisify(execFile)(recipe, [folder, image, ...args], { timeout: BUILD_MS })
+    await promisify(execFile)(...online(recipe, [folder, image, ...args]), { timeout: BUILD_MS })
   } finally {
     await rm(folder, { recursive: true, force: true })
   }

@@ -15,7 +15,7 @@ function run(aptGet: string | undefined): { status: number | null; stderr: strin
     writeFileSync(join(folder, name), `#!/bin/sh\n${body}\n`)
     chmodSync(join(folder, name), 0o755)
   }
-  for (const name of 'ip tc nft dnsmasq wg wireguard-go ping mkfs.ext4'.split(' ')) program(name, '')
+  for (const name of 'ip tc passt nft dnsmasq wg wireguard-go ping mkfs.ext4'.split(' ')) program(name, '')
   if (aptGet !== undefined) program('apt-get', `echo "$@" >> ${log}\ncd ${folder}\n${aptGet}`)
   try {
     const { status, stderr } = spawnSync(process.execPath, [setup], {

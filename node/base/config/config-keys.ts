@@ -384,6 +384,14 @@ const ROWS = [
     otherwise: '1',
   },
   {
+    key: 'loopbackPorts',
+    byFleet: true,
+    kind: 'list',
+    summary:
+      "TCP and UDP ports of this host's loopback that all its VMs behind NAT may reach, at their gateway",
+    otherwise: 'none',
+  },
+  {
     key: 'bridges',
     byFleet: true,
     flag: 'bridge',

@@ -310,6 +310,7 @@ export const SCHEMAS = {
         .regex(/^\/[^\n]*$/, 'must be an absolute path'),
     )
     .refine((all) => Object.keys(all).length <= HOST_FOLDERS_MAX, `at most ${HOST_FOLDERS_MAX} folders`),
+  loopbackPorts: listOf(z.array(z.preprocess(numberIfDigits, z.int().min(1).max(65_535))).max(256)),
   bridges: listOf(z.array(interfaceName).max(HOST_BRIDGES_MAX)),
   devices,
   driver: z.enum(['auto', 'kvm', 'tcg', 'none']),

@@ -347,6 +347,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     metered: false,
     monthlyBudget: 'off',
     billingDay: 1,
+    loopbackPorts: [],
     bridges: [],
     folders: {},
     devices: {},

@@ -160,6 +160,13 @@ export const EVENTS = {
   'vm-paused': row<Vm & Why>('info', 'paused', 'vm', ({ name, why }) => `${name} is paused: ${why}`),
   'vm-held': row<Vm>('info', 'held', 'vm', ({ name }) => `${name} waits for the outcome of its move`),
   'vm-resumed': row<Vm>('info', 'resumed', 'vm', ({ name }) => `${name} goes on`),
+  'vm-loopback-refused': row<Vm & { protocol: string; port: number }>(
+    'warn',
+    'loopback-refused',
+    'vm',
+    ({ name, port, protocol }) =>
+      `${name} was refused port ${port}/${protocol} of its host's loopback; to allow that, add ${port} to loopbackPorts in the host's configuration`,
+  ),
   'vm-disk-removed': row<Vm & { disks: string; snapshot: string }>(
     'info',
     'disk-removed',

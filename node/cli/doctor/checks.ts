@@ -8,6 +8,7 @@ import { listed } from '../../base/text.ts'
 import type { DialBack, StatusView } from '../../rpc/views.ts'
 import type { RouterFault } from '../../drivers/network/router.ts'
 import type { Firewall } from '../../drivers/network/firewalls.ts'
+import type { Means } from '../../drivers/common/loopback-means.ts'
 import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { type Finding, type Found, ok, problem, skipped, warning } from './finding.ts'
 import { judgeOffice, type OfficeFacts } from './office.ts'
@@ -55,6 +56,8 @@ export type Facts = {
    * needs root and QEMU.
    */
   readonly whyRoot: readonly string[] | undefined
+  /** How the host can keep guests behind NAT from its loopback. Absent unless the command runs as the peer's user. */
+  readonly nat?: Means | undefined
   readonly folders?: readonly {
     readonly name: string
     readonly path: string
@@ -305,6 +308,18 @@ export const CHECKS: readonly Check[] = [
           ? skipped('the trial needs root, QEMU and a data folder that takes files')
           : ok('QEMU can run without root'),
       ]
+    },
+  },
+  {
+    name: 'loopback',
+    looksAt: "whether guests behind NAT can be kept from the host's loopback, with nftables or passt",
+    judge({ accelerator, nat }) {
+      if (accelerator.name === 'none') return [skipped('no VM runs here')]
+      if (nat === undefined) return [skipped("the trial needs the peer's user")]
+      if (nat.whyNoRule === undefined) return [ok('nftables can keep guests behind NAT from it')]
+      if (nat.passt !== undefined) return [ok('passt can keep VMs behind NAT from it')]
+      const why = `this host takes no new guest behind NAT: ${nat.whyNoRule}; ${nat.whyNoPasst}`
+      return [warning(why, 'apt-get install nftables, or passt for a peer without root')]
     },
   },
   {

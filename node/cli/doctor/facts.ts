@@ -3,7 +3,7 @@
  * changed, and uses the network only for DNS.
  */
 import { lookup } from 'node:dns/promises'
-import { existsSync, statfsSync } from 'node:fs'
+import { existsSync, statSync, statfsSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import type { DialBack, PeerView, SiteView, StatusView } from '../../rpc/views.ts'
@@ -30,6 +30,8 @@ import { checkDevices } from '../../drivers/qemu/devices/scan.ts'
 import { installedFirmware } from '../../drivers/qemu/firmware.ts'
 import { readFlash } from '../../drivers/qemu/firmware-files.ts'
 import { lacksNewCertificates } from '../../drivers/qemu/secure-boot.ts'
+import { findMeans } from '../../drivers/common/loopback-means.ts'
+import { LoopbackTable } from '../../drivers/common/loopback-table.ts'
 import { lastLine, outputOf } from '../../../storage/files/workers/subprocess.ts'
 import { readHostFolder } from '../../vm/container-folders.ts'
 import { mayHaveJoinFiles } from '../boxes/join-files.ts'
@@ -93,6 +95,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     whyRoot: canTry
       ? await reasonsForRoot(existing(dataDir), found.length > 0).catch(() => undefined)
       : undefined,
+    nat: isPeersUser(dataDir) ? await findMeans(new LoopbackTable(dataDir)) : undefined,
     bridges: { wanted: config.bridges, found, denied, stranded: stranded.flat() },
     folders: await Promise.all(Object.entries(config.folders).map(folderFacts)),
     devices: await checkDevices(config.devices),
@@ -161,6 +164,9 @@ async function folderFacts([name, written]: [string, string]): Promise<
   const isSafe = isReadOnly || /\b(nosuid|noexec)\b/.test(lastLine(options))
   return { name, path, isMissing: !existsSync(path), allowsSetuid: !isSafe }
 }
+
+/** Returns whether this command has the peer's rights, so that its trials tell what the peer can do. */
+const isPeersUser = (dataDir: string): boolean => statSync(existing(dataDir)).uid === process.getuid?.()
 
 async function qemuVersion(): Promise<string> {
   const { stdout } = await runTool(mainProgram(), ['--version'], TOOL_MS)

@@ -61,6 +61,10 @@ const recordSchema = z.object({
   confinement: confinementSchema.optional(),
   /** Why QEMU runs as root, if a peer that runs as root could not confine it. */
   whyRoot: z.string().optional(),
+  /** The group id of a NAT that runs as root, by which loopback-ruleset.ts recognises its sockets. */
+  natGroup: z.int().optional(),
+  /** Whether the guest's NICs behind NAT use passt (../qemu/passt.ts). */
+  hasPasst: z.boolean().optional(),
   /** The features of the guest's NICs that some hosts lack. */
   cards: z.array(z.string()).optional(),
   /** The folder of the guest's TPM. */

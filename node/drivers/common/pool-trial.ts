@@ -13,7 +13,7 @@ import { hasSparseFiles, qemuIoOn } from '../../../storage/files/system/sparse-f
 import { runToEnd } from '../../../storage/files/workers/subprocess.ts'
 
 const TRIAL_BYTES = 64 * 1024
-/** An id from the range of the guests' users (../qemu/confinement.ts). */
+/** An id from the range of the guests' users (loopback-means.ts). */
 const GUEST_ID = 0x7000_0000
 /** The error codes with which file systems refuse owners or hard links. */
 const REFUSALS = new Set(['EPERM', 'EINVAL', 'ENOSYS', 'ENOTSUP'])

@@ -9,6 +9,7 @@ import { isIpv6 } from '../../vm/spec-devices.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { portInUse } from '../qemu/start-messages.ts'
 import { HOME } from './runc-config.ts'
+import { inGroup } from '../common/loopback-means.ts'
 import { BACKLOG } from '../common/tools.ts'
 import type { BridgePort } from '../network/linux/bridge-ports.ts'
 
@@ -17,7 +18,13 @@ export type Step = readonly [name: string, ...words: (number | string)[]]
 type Nic = VmSpec['nics'][number] & { readonly index: number; readonly mac: string }
 /** The host's end of the veth pair of a bridged NIC. */
 type Port = BridgePort & { readonly name: string }
-export type Card = Nic & { readonly mtu: number; readonly veth?: Veth; readonly port?: Port }
+export type Card = Nic & {
+  readonly mtu: number
+  readonly veth?: Veth
+  readonly port?: Port
+  /** For a NIC behind NAT, the group id of its slirp4netns (../common/loopback-ruleset.ts). */
+  readonly natGroup?: number | undefined
+}
 
 const NET = `${HOME}/net`
 /**
@@ -118,6 +125,7 @@ function deviceSteps(name: string, card: Card): Step[] {
     return [['run', 'nsenter', router, 'ip', 'link', 'set', veth.end, 'netns', NET, 'name', `eth${index}`]]
   }
   const socket = `${HOME}/slirp${index}`
+  const program = [...(card.natGroup === undefined ? [] : inGroup(card.natGroup)), 'slirp4netns']
   const confined = ['--disable-host-loopback', '--enable-sandbox', '--enable-seccomp']
   const terms = [
     `--mtu=${mtu}`,
@@ -126,7 +134,7 @@ function deviceSteps(name: string, card: Card): Step[] {
     '--netns-type=path',
   ]
   return [
-    ['helper', `slirp4netns for eth${index}`, 'slirp4netns', ...confined, ...terms, NET, `eth${index}`],
+    ['helper', `slirp4netns for eth${index}`, ...program, ...confined, ...terms, NET, `eth${index}`],
     ['wait', socket],
     ...forwardsOf([card]).map((forward): Step => {
       const request = {

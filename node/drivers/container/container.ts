@@ -27,6 +27,7 @@ import type { Preempt } from '../qemu/disks/captures/capture-turns.ts'
 import { releaseDisks, type RunningGuest } from '../qemu/disks/captures/frozen-disks.ts'
 import { GuestProcess } from '../qemu/guest-process.ts'
 import { ServedDisks } from '../qemu/disks/files/served-disks.ts'
+import type { LoopbackGuard } from '../common/loopback-guard.ts'
 import { freeze, killGroups, thaw, usageIn } from './groups.ts'
 import { hold } from './hold.ts'
 import { checkRoom, isFull } from './room.ts'
@@ -48,6 +49,7 @@ type ContainerParts = {
   /** A folder on the file system that holds the container's disks, for checking free space. */
   readonly disksFolder: string
   readonly onChange: (machine: Machine) => void
+  readonly loopback?: LoopbackGuard | undefined
 }
 
 export class Container {
@@ -101,6 +103,7 @@ export class Container {
   describe(): Machine {
     const { epoch, spec, vm } = this.#terms.record
     const paused = this.#paused
+    const loopbackOpen = this.#terms.loopback?.whyOpen(this.#terms.record)
     return {
       vm,
       epoch,
@@ -108,6 +111,7 @@ export class Container {
       state: paused ? 'paused' : 'running',
       ...(paused && { paused }),
       ...(spec && { spec }),
+      ...(loopbackOpen && { loopbackOpen }),
     }
   }
 

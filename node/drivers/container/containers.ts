@@ -45,6 +45,10 @@ export class Containers {
 
   constructor(terms: ContainerDriverOptions) {
     this.#terms = terms
+    terms.loopback?.onChange(() => {
+      for (const [vm, { container }] of this.#running)
+        terms.send({ kind: 'loopback', vm, open: container.describe().loopbackOpen })
+    })
   }
 
   folderOf(vm: VmId): MachineFolder {
@@ -130,7 +134,7 @@ export class Containers {
   ): Container {
     const folder = this.folderOf(record.vm)
     const disksFolder = this.#terms.disksFolderOf(record.vm)
-    return new Container({ folder, record, processes, disksFolder, onChange })
+    return new Container({ folder, record, processes, disksFolder, onChange, loopback: this.#terms.loopback })
   }
 
   #watch(record: MachineRecord, processes: Processes): Container {

@@ -20,6 +20,7 @@ import type { Guests, MachineEvent } from '../guests.ts'
 import type { RunningGuest } from '../qemu/disks/captures/frozen-disks.ts'
 import { folderAccess, openConsole } from '../qemu/guest-access.ts'
 import type { DiskFile, QemuMachine } from '../qemu/machine.ts'
+import type { LoopbackGuard } from '../common/loopback-guard.ts'
 import type { Container } from './container.ts'
 import type { Containers } from './containers.ts'
 import { whyNoContainers } from './needs.ts'
@@ -32,6 +33,7 @@ type Options = {
   readonly stores: SettingsStores
   readonly taps?: Taps
   readonly starts?: Starts
+  readonly loopback?: LoopbackGuard
 }
 
 export type ContainerDriver = Driver<DiskFile> & {
@@ -42,7 +44,7 @@ export type ContainerDriver = Driver<DiskFile> & {
 
 export function containerDriver(
   { capture, disks, files, workOn }: Pick<Driver<DiskFile>, 'capture' | 'disks' | 'files' | 'workOn'>,
-  { folder: dataDir, folders = {}, starts = (_, work) => work(), stores, taps }: Options,
+  { folder: dataDir, folders = {}, loopback, starts = (_, work) => work(), stores, taps }: Options,
 ): ContainerDriver {
   const folder = join(dataDir, 'containers')
   const work = new WorkInProgress()
@@ -55,6 +57,7 @@ export function containerDriver(
       folders,
       work,
       ...(taps && { taps }),
+      loopback,
       disksFolderOf: (vm) =>
         disks.pools?.().find(({ vms }) => vms.includes(vm))?.path ?? join(dataDir, 'disks'),
       settingsOf: (machine, slot) => settingsOf(machine, slot, disks, stores),

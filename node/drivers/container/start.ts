@@ -8,7 +8,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { mkdir, realpath, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { must } from '../../../protocols/outcome.ts'
@@ -32,6 +32,8 @@ import {
   revokePermit,
   writeRecord,
 } from '../common/machine-folder.ts'
+import { hasNat, type LoopbackGuard } from '../common/loopback-guard.ts'
+import { guestIdOf } from '../common/loopback-means.ts'
 import { poll } from '../common/waits.ts'
 import type { OnProgress, WorkInProgress } from '../common/work.ts'
 import { LOCK_SECONDS } from '../qemu/guest-start.ts'
@@ -82,6 +84,7 @@ export type Host = {
   readonly settingsOf: (machine: QemuMachine, slot: number) => Promise<ContainerSettings>
   readonly folders: Readonly<Record<string, string>>
   readonly taps?: Taps
+  readonly loopback?: LoopbackGuard | undefined
   readonly work: WorkInProgress
 }
 
@@ -113,7 +116,8 @@ export async function startContainer(
       throw qemuFailure(name, `its user and groups need ids below ${IDS.size}, or \`isolation: vm\``)
     members.push({ ...member, command, emptying: emptyingOf(machine, member.slot) })
   }
-  const cards = isIdle ? [] : await cardsOf(machine, host.taps)
+  const natGroup = await natGroupOf(machine, folder, host)
+  const cards = isIdle ? [] : await cardsOf(machine, host.taps, natGroup)
   const disks = await Promise.all(machine.disks.map((disk) => withAccess(disk, 'qemu-storage-daemon')))
   const token = randomUUID()
   const groupName = `godwit-${vm}-${token.slice(0, 8)}`
@@ -130,6 +134,7 @@ export async function startContainer(
     qmp: folder.qmp,
     cgroup,
     groups: groups.folders,
+    natGroup,
     startedAt: new Date().toISOString(),
     served: servedAmong(disks),
     spec: writeSpec(withoutUserData(spec)),
@@ -137,6 +142,7 @@ export async function startContainer(
   }
   try {
     await writeRecord(folder, record, token)
+    await host.loopback?.cover(folder, record)
     await mkdir(dirname(folder.socket('console')), { recursive: true, mode: 0o700 })
     const plan = planOf(
       { ...machine, disks },
@@ -205,7 +211,18 @@ async function claimFolder({ disks, epoch, name }: QemuMachine, folder: MachineF
   if (newest !== undefined && compareEpochs(newest, epoch) > 0) throw staleEpoch(name, newest, epoch)
 }
 
-function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined): Promise<Card[]> {
+/**
+ * Returns the group id for a container's slirp4netns, by which nftables keeps it from the host's loopback. slirp4netns
+ * itself closes only the gateway's address, and delivers a packet that the container addresses to 127.0.0.1.
+ */
+const natGroupOf = async ({ spec }: QemuMachine, folder: MachineFolder, { loopback }: Host) =>
+  loopback !== undefined && hasNat(spec) ? guestIdOf(await realpath(folder.path)) : undefined
+
+function cardsOf(
+  { name, spec, vm }: QemuMachine,
+  taps: Taps | undefined,
+  natGroup?: number,
+): Promise<Card[]> {
   const cards = spec.nics.map(async (written, index): Promise<Card> => {
     const nic = { ...written, index, mac: written.mac ?? macOf(vm, index) }
     const { bridge, network } = nic
@@ -216,7 +233,7 @@ function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined): Promi
         throw qemuFailure(name, `network ${network}: this host has no routers`, { code: 'host-lacks' })
       return networkCard(nic, await taps.vethOf(vm, network).catch((error: Error) => refuse(error.message)))
     }
-    if (bridge === undefined) return userCard(nic)
+    if (bridge === undefined) return { ...userCard(nic), natGroup }
     // The bridge port gets a random name, because Linux removes the port of an earlier start only after a delay.
     const port = { ...portOf(nic), name: `gwc${randomUUID().slice(-10)}` }
     if (port.mtu === 0)

@@ -10,7 +10,6 @@
  * with a symbolic link. The one exception is the folder of its TPM, in which the peer follows no link
  * (firmware-files.ts).
  */
-import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import {
   appendFile,
@@ -32,17 +31,13 @@ import { basename, dirname, join } from 'node:path'
 import { isOnNfs } from '../../../storage/files/system/nfs-placeholders.ts'
 import { forwardsOf } from '../../vm/forwards.ts'
 import { type Confinement, type MachineFolder, socketFolder } from '../common/machine-folder.ts'
+import { GUEST_IDS, guestIdOf } from '../common/loopback-means.ts'
 import type { MachinePaths, QemuMachine, ServedDisk } from './machine.ts'
 import { chainUnder } from './disks/files/overlay-header.ts'
 import { programViews, type Shown, shown, viewSteps } from './private-view.ts'
 import { lastErrorLine, programsOf, runTool } from '../common/tools.ts'
 
 const SCRIPT = join(import.meta.dirname, 'confine.sh')
-/**
- * The range of user ids for guests, which neither distributions nor systemd's containers use. The first id is the group
- * of all guests, which may read bases.
- */
-const IDS = { first: 0x7000_0000, count: 2 ** 27 }
 /**
  * The timeout for a test run of a confined QEMU. QEMU prints its version in milliseconds, but a busy host may need
  * seconds to start the wrapper processes.
@@ -107,7 +102,7 @@ export async function tryConfinement(parent: string, program: string): Promise<s
     const why = await whyUnconfined({ file }, program)
     if (why !== undefined) return [why]
     await appendFile(file('disk'), '')
-    await giveTo(file('disk'), IDS.first, IDS.first, 0o600)
+    await giveTo(file('disk'), GUEST_IDS.first, GUEST_IDS.first, 0o600)
     await linkTo(file('disk'), file('lent'))
     return []
   } catch (error) {
@@ -137,7 +132,11 @@ async function whyUnconfined(
   if (first === undefined) return `${program} is not installed`
   const run = async (): Promise<string | undefined> => {
     const steps = await viewSteps(await programViews(programs, []))
-    const [, ...args] = await launcherOf(folder, { user: IDS.first, groups: [], capabilities: [] }, steps)
+    const [, ...args] = await launcherOf(
+      folder,
+      { user: GUEST_IDS.first, groups: [], capabilities: [] },
+      steps,
+    )
     const result = await runTool('unshare', [...args, first, '--version'], TRIAL_MS)
     return result.code === 0
       ? undefined
@@ -148,9 +147,6 @@ async function whyUnconfined(
   if ((await trial.catch(String)) !== undefined) trials.delete(first)
   return trial
 }
-
-const userOf = (home: string): number =>
-  IDS.first + 1 + (createHash('sha256').update(home).digest().readUInt32BE() % (IDS.count - 1))
 
 /**
  * Confines a program that only serves disks and gets its sockets as file descriptors, as `confine` does for QEMU. No
@@ -167,7 +163,7 @@ export async function confineServer(
 ): Promise<string[]> {
   await rm(lent, { recursive: true, force: true })
   if (process.getuid?.() !== 0 || (await whyUnconfined(folder, program)) !== undefined) return []
-  const user = userOf(await realpath(folder.path))
+  const user = guestIdOf(await realpath(folder.path))
   try {
     for (const path of own) await giveTo(path, user, user, 0o600)
     for (const path of bases) await shareWithGuests(path, 0o640)
@@ -184,7 +180,7 @@ export async function confineServer(
 /** Returns the confinement that `confineServer` has set up for a program, or undefined if the program runs unconfined. */
 export const serverConfinement = (lent: string): Promise<Omit<Confinement, 'sockets'> | undefined> =>
   stat(lent).then(
-    ({ gid }) => (gid > IDS.first ? { user: gid, lent } : undefined),
+    ({ gid }) => (gid > GUEST_IDS.first ? { user: gid, lent } : undefined),
     () => undefined,
   )
 
@@ -195,7 +191,7 @@ export const serverConfinement = (lent: string): Promise<Omit<Confinement, 'sock
 async function giveFiles(start: Start, { folder, program, devices }: ConfinementOptions): Promise<Confined> {
   const { machine, paths } = await withoutLinks(start)
   const home = await realpath(folder.path)
-  const user = userOf(home)
+  const user = guestIdOf(home)
   const sockets = await socketFolder(home)
   const confinement = { user, sockets, lent: lentFolder(machine, home) }
   await emptyFolder(sockets, user, 0o1770)
@@ -304,7 +300,7 @@ async function giveTo(path: string, user: number, group: number, mode: number): 
  */
 async function shareWithGuests(path: string, mode: number): Promise<void> {
   const forOthers = (await isOnNfs(path)) ? (mode & 0o070) >> 3 : 0
-  await giveTo(path, 0, IDS.first, mode | forOthers)
+  await giveTo(path, 0, GUEST_IDS.first, mode | forOthers)
 }
 
 async function tpmViews({ tpm }: MachinePaths, user: number): Promise<Shown[]> {
@@ -454,7 +450,7 @@ async function launcherOf(
   await mkdir(stage, { mode: 0o700 }).catch(() => {})
   const rights = [
     String(user),
-    [IDS.first, ...groups].join(','),
+    [GUEST_IDS.first, ...groups].join(','),
     ['-all', ...capabilities.map((name) => `+${name}`)].join(','),
   ]
   // With slave propagation, the mount namespace does not keep file systems busy that the host unmounts.

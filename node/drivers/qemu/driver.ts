@@ -112,6 +112,7 @@ export async function openQemu(
       abilities: () => ({
         ...hostAbilities(guests.host.platform()?.cpu.features),
         ...guests.devices.faults(),
+        ...options.loopback?.abilities(),
       }),
       chunks: openBases(bases, manifests),
     }

@@ -11,14 +11,10 @@ import type { Taps } from '../network/taps.ts'
 import type { GuestPath, GuestVm } from '../guest-port.ts'
 import type { Guest } from './guest.ts'
 import { mayBeGuest, ownAddresses, REASONS } from '../common/guest-server.ts'
+import { DIAL_ADDRESS } from '../common/loopback-ruleset.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import { idle, turns } from '../common/waits.ts'
 
-/**
- * The loopback address for temporary port forwards. Only this file uses it, so a forward left by a killed peer is
- * recognisable.
- */
-const LOOPBACK = '127.47.10.1'
 /** The interval at which QEMU's TCP handshake with the guest is polled. */
 const POLL_MS = 20
 
@@ -104,20 +100,20 @@ async function throughQemu(guest: Guest, state: Dialled, card: number, port: num
     String(await qmp.execute('human-monitor-command', { 'command-line': line })).trim()
   const table = async (): Promise<{ tcp: string; at: number }[]> =>
     [...(await type('info usernet')).matchAll(/TCP\[(\w+)\] +\S+ +(\S+) +(\d+)/g)].flatMap(
-      ([, tcp = '', address, at]) => (address === LOOPBACK ? [{ tcp, at: Number(at) }] : []),
+      ([, tcp = '', address, at]) => (address === DIAL_ADDRESS ? [{ tcp, at: Number(at) }] : []),
     )
   const forwards = async (): Promise<number[]> =>
     (await table()).flatMap(({ tcp, at }) => (tcp === 'HOST_FORWARD' ? [at] : []))
   const { at, socket } = await state.inTurn(async () => {
     const earlier = await forwards()
-    const said = await type(`hostfwd_add net${card} tcp:${LOOPBACK}:0-:${port}`)
+    const said = await type(`hostfwd_add net${card} tcp:${DIAL_ADDRESS}:0-:${port}`)
     try {
       const at = (await forwards()).find((each) => !earlier.includes(each))
       if (at === undefined) throw new Error(said)
-      return { at, socket: await connected(LOOPBACK, at) }
+      return { at, socket: await connected(DIAL_ADDRESS, at) }
     } finally {
       // The forward can be removed, because QEMU has accepted the connection by the time that it answers this query.
-      for (const at of await forwards()) await type(`hostfwd_remove net${card} tcp:${LOOPBACK}:${at}`)
+      for (const at of await forwards()) await type(`hostfwd_remove net${card} tcp:${DIAL_ADDRESS}:${at}`)
     }
   })
   try {

@@ -9,6 +9,7 @@
  *   its named devices are handed over (devices/)                               HYPERVISOR, with the reason
  *   the routers of its networks are ready (network-cards.ts)                   HYPERVISOR, with the reason
  *   the guest's files are given to its user (launch.ts)                        IO
+ *   its NAT is kept from the host's loopback (../common/loopback-guard.ts)     none: the guest is reported as a problem
  *   the keeper starts QEMU, and QEMU answers within READY_MS                   HYPERVISOR, with QEMU's last message
  *
  * Invariant: when a start fails, it leaves no guest running and cannot launch one later, because its permit is revoked.
@@ -46,6 +47,7 @@ import { BACKLOG } from '../common/tools.ts'
 import { SYSTEMS } from './architectures.ts'
 import { archOf } from '../../vm/hardware.ts'
 import { checkStart } from './start-check.ts'
+import type { LoopbackGuard } from '../common/loopback-guard.ts'
 import type { Devices } from './devices/on-demand.ts'
 
 /** The timeout for a new QEMU to answer on QMP. QEMU opens that socket before it initialises its devices. */
@@ -60,6 +62,7 @@ type StartOptions = {
   readonly folder: MachineFolder
   readonly host: Probed
   readonly taps?: Taps | undefined
+  readonly loopback?: LoopbackGuard | undefined
   readonly devices: Pick<Devices, 'check' | 'take'>
   /** Is called when the guest is paused or resumed. */
   readonly onChange: (machine: Machine) => void
@@ -71,7 +74,7 @@ type StartOptions = {
 }
 
 export async function startGuest(config: QemuMachine, options: StartOptions): Promise<Guest> {
-  const { folder, host, lacksData, onChange, onLack, arrival: m } = options
+  const { folder, host, lacksData, loopback, onChange, onLack, arrival: m } = options
   // A booting guest needs no hot-plugged devices: it gets all its memory and CPUs from the start.
   const { pluggedCpus: _cpus, pluggedMiB: _memory, ...whole } = config.spec
   const machine = m === undefined ? { ...config, spec: whole } : config
@@ -94,6 +97,7 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
     accelerator,
     passed,
     taps: options.taps,
+    loopback,
     isArriving: m !== undefined,
   })
   if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
@@ -120,10 +124,11 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
   }
   await writeRecord(folder, record, token)
   try {
+    await loopback?.cover(folder, record)
     const waits = arrival === undefined ? [] : ['-S', '-incoming', 'defer']
     const [program = qemu, ...args] = [...command, ...waits]
     const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
-    const guest = new Guest({ folder, record, processes, onChange, lacksData })
+    const guest = new Guest({ folder, record, processes, onChange, lacksData, loopback })
     if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)])) {
       await raiseOomScore(processes.guest.pid)
       await guest.link.find()

@@ -38,6 +38,7 @@ import { turns } from '../common/waits.ts'
 import { announce } from './transfer/announcement.ts'
 import { restoreBitmaps } from './transfer/changed-blocks.ts'
 import { cancelMigration } from './transfer/migration.ts'
+import type { LoopbackGuard } from '../common/loopback-guard.ts'
 import { hasContainer } from './small-vm/guest-terms.ts'
 
 /** The interval between attempts to resume a guest that a full disk or missing data has paused. */
@@ -54,6 +55,7 @@ type GuestOptions = {
   readonly onChange: (machine: Machine) => void
   /** Returns whether a read of this base would fail again, because data of its image has not been downloaded. */
   readonly lacksData?: ((base: string) => boolean) | undefined
+  readonly loopback?: LoopbackGuard | undefined
 }
 
 export type Leaving = {
@@ -79,6 +81,7 @@ export class Guest {
   readonly agent: GuestAgent
   readonly link: GuestLink
   readonly keyPlace: KeyPlace
+  readonly loopback: LoopbackGuard | undefined
   readonly ended: Promise<void>
   readonly #onChange: GuestOptions['onChange']
   readonly #lacksData: (base: string) => boolean
@@ -111,13 +114,14 @@ export class Guest {
   readonly #served: ServedDisks
   #found: Pick<Machine, 'wasStopped'> = {}
 
-  constructor({ folder, record, processes, onChange, lacksData = () => false }: GuestOptions) {
+  constructor({ folder, record, processes, onChange, loopback, lacksData = () => false }: GuestOptions) {
     this.folder = usedFolder(folder, record)
     this.#record = record
     // A guest that does not answer counts as running, so that nothing treats its disks as free.
     this.#state = record.arrival === undefined ? RUNNING : { state: 'held', arrived: record.arrival.m }
     this.processes = processes
     this.agent = new GuestAgent(folder.socket('agent'), record.name)
+    this.loopback = loopback
     this.#onChange = onChange
     this.#lacksData = lacksData
     this.#served = new ServedDisks(record)
@@ -125,6 +129,7 @@ export class Guest {
     this.link = new GuestLink({
       name: record.name,
       keyPlace: this.keyPlace,
+      admit: async (address) => loopback?.admit(record.vm, 'copy', address),
       connected: () => this.process.connected(),
       withDisks: async () => {
         this.#refuseDuringMove()
@@ -386,6 +391,7 @@ export class Guest {
   #machine(): Machine {
     const { vm, epoch, spec } = this.record
     const whyRoot = whyRootOf(this.record)
+    const loopbackOpen = this.loopback?.whyOpen(this.record)
     return {
       vm,
       epoch,
@@ -395,6 +401,7 @@ export class Guest {
       startedAt: this.record.startedAt,
       ...(spec !== undefined && { spec }),
       ...(whyRoot !== undefined && { whyRoot }),
+      ...(loopbackOpen !== undefined && { loopbackOpen }),
     }
   }
 

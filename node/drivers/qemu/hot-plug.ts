@@ -38,6 +38,7 @@ export async function plug(guest: Guest, disks: QemuDisks, plugs: Plugs): Promis
   const { qmp } = access
   const end = access.use('a change of its devices')
   try {
+    if (plugs.cards.length > 0) await coverCards(guest, plugs)
     if (plugs.changes.length > 0) await disks.changeOpen(vm, plugs.changes, openDisks(guest, access, plugs))
     const present = names.parse(await qmp.execute('qom-list', { path: '/machine/peripheral' }))
     const has = (id: string): boolean => present.some((each) => each.name === id)
@@ -59,6 +60,15 @@ export async function plug(guest: Guest, disks: QemuDisks, plugs: Plugs): Promis
     end()
     await guest.link.checkTracks().catch(() => {})
   }
+}
+
+/** Keeps the NICs that are about to be plugged in, which are all behind NAT, from the host's loopback. */
+async function coverCards({ folder, loopback, record }: Guest, { spec }: Plugs): Promise<void> {
+  if (loopback === undefined) return
+  await loopback.cover(folder, { ...record, spec: writeSpec(spec) })
+  if (loopback.canCover(record)) return
+  const why = `on this host a NIC behind NAT can be added only at a start: godwit vm restart ${record.name}`
+  throw new GodwitError({ code: 'HYPERVISOR', vm: record.name, why })
 }
 
 /** Returns the id of the CD-ROM drive for a disk slot, or undefined if the slot is not a CD-ROM. */

@@ -34,6 +34,7 @@ import {
 } from '../guests.ts'
 import type { Taps } from '../network/taps.ts'
 import { removeGroup } from '../common/control-group.ts'
+import type { LoopbackGuard } from '../common/loopback-guard.ts'
 import { withReachableBits } from './engine.ts'
 import { aboutGuest, qemuFailure, wrongState } from '../common/failures.ts'
 import type { RunningGuest } from './disks/captures/frozen-disks.ts'
@@ -97,6 +98,8 @@ export type HypervisorOptions = {
   /** Returns whether a read of this base would fail again, because data of its image has not been downloaded. */
   readonly lacksData?: (base: string) => boolean
   readonly starts?: Starts
+  /** Keeps guests behind NAT from the host's loopback. */
+  readonly loopback?: LoopbackGuard
 }
 
 type WaitingGuest = {
@@ -121,6 +124,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly taps: Taps | undefined
   readonly devices: Devices
   readonly #lacksData: HypervisorOptions['lacksData']
+  readonly #loopback: LoopbackGuard | undefined
   readonly work = new WorkInProgress()
   readonly #root: string
   readonly #starts: Starts
@@ -144,16 +148,22 @@ export class QemuHypervisor implements Guests<DiskFile> {
     {
       devices = {},
       lacksData,
+      loopback,
       starts = (_, work) => work(),
       stores,
       taps,
-    }: Pick<HypervisorOptions, 'devices' | 'lacksData' | 'starts' | 'stores' | 'taps'> = {},
+    }: Pick<HypervisorOptions, 'devices' | 'lacksData' | 'loopback' | 'starts' | 'stores' | 'taps'> = {},
   ) {
     this.taps = taps
     this.#starts = starts
     this.devices = devicesOnDemand({ named: devices, root, note })
     this.#stores = stores
     this.#lacksData = lacksData
+    this.#loopback = loopback
+    loopback?.onChange(() => {
+      for (const [vm, { record }] of this.#running)
+        this.#send({ kind: 'loopback', vm, open: loopback.whyOpen(record) })
+    })
     this.#root = root
     this.host = host
     this.#note = note
@@ -225,6 +235,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
       processes,
       onChange: this.#changed,
       lacksData: this.#lacksData,
+      loopback: this.#loopback,
     })
     // A guest that has arrived only partly is killed, because the rest of its memory will never come.
     if (!hasArrived) {
@@ -281,6 +292,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
       onLack: (what, why) => this.#noteLack(what, why),
       arrival,
       taps: this.taps,
+      loopback: this.#loopback,
       devices: this.devices,
     }).catch(async (error: unknown) => {
       await this.devices.release(this.folderOf(machine.vm))

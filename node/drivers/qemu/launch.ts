@@ -2,13 +2,15 @@
  * Builds the command with which this host launches a guest's QEMU. These choices are invisible to the guest, so each
  * host uses whatever it supports:
  *
- *   taps.pl ──▶ network-taps.pl ──▶ confine.sh ──▶ tpm.ts ──▶ QEMU      one process, which becomes each of these programs in turn
+ *   nat-filter.pl ──▶ taps.pl ──▶ network-taps.pl ──▶ confine.sh ──▶ tpm.ts ──▶ QEMU      one process, which becomes each in turn
  *
  *   bridges are joined before QEMU starts   with Perl; otherwise QEMU's sandbox must let it run its helper, as root
  *   a user of its own (confinement.ts)      if the peer runs as root and may make mount namespaces
+ *   passt for NICs behind NAT (passt.ts)    if nftables cannot keep the guest from the host's loopback
  *   the kernel moves packets (vhost-net)    under KVM, from layout 3 on (vhost.ts)
  *   direct I/O and io_uring for disks       where the kernel and the file system have them (disks/files/file-access.ts)
  */
+import { realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { queuesOn } from './card-queues.ts'
 import { queuesOf } from './layouts/buses.ts'
@@ -25,6 +27,9 @@ import { mainProgram, SYSTEMS } from './architectures.ts'
 import { cardsOn, VHOST } from './vhost.ts'
 import { tpmStarter } from './tpm.ts'
 import { archOf } from '../../vm/hardware.ts'
+import { hasNat, type LoopbackGuard } from '../common/loopback-guard.ts'
+import { guestIdOf, inGroup } from '../common/loopback-means.ts'
+import { passtLaunch } from './passt.ts'
 import type { Passed } from './devices/terms.ts'
 
 /** The number of the recvmsg system call, by Node's name of the architecture. */
@@ -33,7 +38,10 @@ const RECVMSG: Readonly<Record<string, number>> = { x64: 47, arm64: 212 }
 export type Launch = {
   readonly command: readonly string[]
   /** The results of the launch that must be stored in the guest's machine record. */
-  readonly recorded: Pick<MachineRecord, 'cards' | 'confinement' | 'served' | 'tpm' | 'whyRoot'>
+  readonly recorded: Pick<
+    MachineRecord,
+    'cards' | 'confinement' | 'hasPasst' | 'natGroup' | 'served' | 'tpm' | 'whyRoot'
+  >
 }
 
 type Host = {
@@ -43,6 +51,7 @@ type Host = {
   readonly taps?: Taps | undefined
   readonly passed?: Passed | undefined
   readonly isArriving?: boolean
+  readonly loopback?: LoopbackGuard | undefined
 }
 
 export async function launchOf(
@@ -90,15 +99,19 @@ export async function launchOf(
       ? { whyRoot: NO_PERL }
       : await confine(start, { folder, program, devices })
   const { machine, paths } = confined ?? start
+  const nat = await natLaunch(config, folder, host.loopback, confined !== undefined)
   const command = [
+    ...(nat.passt?.launcher ?? []),
     ...(joiner ?? []),
     ...networks,
     ...(passed?.launcher ?? []),
     ...(confined?.launcher ?? []),
+    ...(nat.group === undefined ? [] : inGroup(nat.group)),
     ...(paths.tpm === undefined ? [] : tpmStarter(paths.tpm)),
     program,
     ...commandLine(machine, paths, accelerator),
     ...(passed?.args ?? []),
+    ...(nat.passt?.args ?? []),
   ]
   const served = servedAmong(confined?.disks ?? disks)
   return {
@@ -107,10 +120,25 @@ export async function launchOf(
       confinement: confined?.confinement,
       served,
       whyRoot,
+      natGroup: nat.group,
+      hasPasst: nat.passt && true,
       cards: [...features, ...queues.cards],
       tpm: host.paths.tpm,
     },
   }
+}
+
+/** Returns what keeps a guest behind NAT from the host's loopback. A confined QEMU has a group id of its own already. */
+async function natLaunch(
+  { spec }: QemuMachine,
+  folder: MachineFolder,
+  loopback: LoopbackGuard | undefined,
+  isConfined: boolean,
+): Promise<{ group?: number; passt?: ReturnType<typeof passtLaunch> }> {
+  if (loopback === undefined || !hasNat(spec)) return {}
+  const { passt, whyNoRule } = await loopback.means()
+  if (passt !== undefined) return { passt: passtLaunch(spec, passt, loopback.loopbackPorts) }
+  return isConfined || whyNoRule !== undefined ? {} : { group: guestIdOf(await realpath(folder.path)) }
 }
 
 const NO_PERL = 'a guest on a bridge needs Perl, and this host has none'

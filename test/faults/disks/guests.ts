@@ -91,7 +91,7 @@ export async function createContainer(
     await world.type(`volume create ${volumeName} --size ${4 * world.tier.mergeMiB + 32}MiB`)
   const place = `--host ${host.name} --pool ${somePool(world, host)}`
   await world.type(
-    `run ${name} --image ${CONTAINER_IMAGE} --volume ${volumeName}:${VOLUME_PATH} --disk-size 64MiB --memory 256MiB ${place}`,
+    `run ${name} --image ${CONTAINER_IMAGE} --volume ${volumeName}:${VOLUME_PATH} --disk-size 64MiB --memory 256MiB --nic none ${place}`,
   )
   if (volume === undefined) {
     const script = `truncate -s ${sectors * SECTOR_BYTES} ${VOLUME_FILE} && sync -f ${VOLUME_FILE}`

@@ -23,7 +23,7 @@ export const PACKAGES = {
 
 export type Program = keyof typeof PACKAGES
 
-/** These folders are searched before PATH, which may lack them, or may have an npm package's `nft`. */
+/** These folders are searched after PATH, which may lack them. */
 const SYSTEM_FOLDERS = ['/usr/local/sbin', '/usr/sbin', '/sbin']
 /** The timeout of a program. 10,000 routes load in a second, but a small, busy host may take many times that. */
 const RUN_MS = 30_000
@@ -32,8 +32,9 @@ const OUTPUT_BYTES_MAX = 32 * 1024 * 1024
 /** Programs get this minimal environment, because the peer's own may hold secrets. */
 export const ENVIRONMENT = { PATH: process.env['PATH'], LC_ALL: 'C' }
 
+/** Folders of npm packages are skipped, because one of them has an `nft` that is not nftables. */
 export const findProgram = (program: Program): string | undefined =>
-  [...SYSTEM_FOLDERS, ...(process.env['PATH'] ?? '').split(delimiter)]
+  [...(process.env['PATH'] ?? '').split(delimiter), ...SYSTEM_FOLDERS]
     .filter((folder) => isAbsolute(folder) && !folder.includes('node_modules'))
     .map((folder) => join(folder, program))
     .find((path) => existsSync(path))

@@ -60,6 +60,8 @@ const FORGET_MS = 5_000
 type LinkedGuest = {
   readonly name: string
   readonly keyPlace: KeyPlace
+  /** Lets QEMU connect to this address, even if it is on the loopback from which the guest is kept. */
+  readonly admit: (address: { host: string; port: number }) => Promise<void>
   /**
    * Returns the guest's QMP connection.
    * @throws GodwitError HYPERVISOR when QEMU does not answer, or is frozen.
@@ -227,6 +229,7 @@ export class GuestLink {
     const exports = slots.map((slot) => ({ slot, host, port, name: exportName(session, slot) }))
     signal.throwIfAborted()
     await unlessAborted(signal, this.#watch(qmp, { host, port }))
+    await this.#guest.admit({ host, port })
     await connect(qmp, exports, key, this.#guest.keyPlace)
     signal.throwIfAborted()
     await this.#whileStopped(qmp, () => plugPairs(qmp, slots))

@@ -80,16 +80,16 @@ const channelTo = (address: object): Record<string, unknown> => ({
 export class DirectStream {
   wireBytes = 0
   memoryBytes = 0
-  readonly #address: DirectAddress
+  readonly address: DirectAddress
   #acknowledgedBytes: number | undefined
 
   constructor(address: DirectAddress) {
-    this.#address = address
+    this.address = address
   }
 
   /** Tests the destination's port, gives QEMU the key, and returns the arguments for `migrate`. */
   async prepare(qmp: Qmp, place: KeyPlace, vm: string): Promise<Record<string, unknown>> {
-    const { host, key, port } = this.#address
+    const { host, key, port } = this.address
     const socket = connect(port, host)
     await once(socket, 'connect', { signal: AbortSignal.timeout(DIAL_MS) })
       .catch(() =>
@@ -112,7 +112,7 @@ export class DirectStream {
    * memory of a paused guest.
    */
   async askKernel(): Promise<void> {
-    const { host, port } = this.#address
+    const { host, port } = this.address
     const sockets = await outputOf(['ss', '-Htin', 'dst', `[${host}]:${port}`], SS_MS)
     const bytes = sockets.matchAll(/bytes_acked:(\d+)/g).reduce((sum, [, each]) => sum + Number(each), 0)
     const moreBytes = Math.max(0, bytes - (this.#acknowledgedBytes ?? bytes))

@@ -223,6 +223,7 @@ class Transfer {
     const { migrationStream, name } = this.#sending
     if (this.#direct !== undefined) {
       this.#closing.push(await guest.guardMigration())
+      await guest.loopback?.admit(guest.record.vm, 'move', this.#direct.address)
       return this.#direct.prepare(this.#qmp, guest.keyPlace, name)
     }
     await usePlainStream(this.#qmp)

@@ -209,6 +209,27 @@ export const VM_ROWS = {
     on: hostOf,
     ...DOCTOR,
   }),
+  'open-loopback': row<VmView>({
+    level: 'act',
+    of: ({ vms }) =>
+      vms.filter((vm) => ![undefined, 'until-restart'].includes(vm.loopbackOpen) && !isLost(vm)),
+    title: vmsThat("can reach its host's loopback", "can reach their hosts' loopback"),
+    text: () =>
+      'Services that listen only on 127.0.0.1 or ::1 are open to such a guest. Its host needs the package nftables, or passt if its peer does not run as root.',
+    on: hostOf,
+    ...DOCTOR,
+  }),
+  'open-loopback-until-restart': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter((vm) => vm.loopbackOpen === 'until-restart' && !isLost(vm)),
+    title: vmsThat(
+      "can reach its host's loopback until it restarts",
+      "can reach their hosts' loopback until they restart",
+    ),
+    text: () => 'Such a guest was started before its host could keep it from services on 127.0.0.1 and ::1.',
+    next: (vms) => vmCommand('restart', vms),
+    does: () => 'close the loopback to the guest',
+  }),
   'root-qemu': row<VmView>({
     level: 'watch',
     of: ({ vms }) => vms.filter((vm) => vm.asRoot === true && !isLost(vm)),

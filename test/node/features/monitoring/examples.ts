@@ -268,6 +268,8 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'missing-device': known(
     vmWith({ deviceFault: { device: 'printer', why: 'it is unplugged or switched off' } }),
   ),
+  'open-loopback': known(vmWith({ loopbackOpen: 'host-lacks' })),
+  'open-loopback-until-restart': known(vmWith({ loopbackOpen: 'until-restart' })),
   'root-qemu': known(vmWith({ asRoot: true })),
   'lost-disk-data': lostDisk(),
   'lost-volume': {
