@@ -109,6 +109,22 @@ export const point = record({
   host: optional(peerId),
 })
 export type Point = Of<typeof point>
+
+/** What a VM's host tells the holders of its replicas at each change, between two recovery points. */
+export const vmSettings = record({
+  vm: vmId,
+  epoch,
+  /** Orders the messages of one epoch, so that a late one is void. */
+  serial: integer(1, 2 ** 48),
+  /** The number of the VM's next recovery point, which may already be in progress. */
+  nextPoint: integer(0, 2 ** 48),
+  /** The keys of the spec that are not hardware, as JSON (node/vm/settings.ts). */
+  settings: spec,
+  wanted: oneOf('running', 'stopped'),
+  byDefault: optional(replication),
+})
+export type VmSettings = Of<typeof vmSettings>
+
 /** The position of a recovery point among the points of its VM. */
 export const pointPlace = record({ vm: vmId, epoch, number: integer(0, 2 ** 48), lineage })
 /**

@@ -64,6 +64,10 @@ export const KEYSPACE = {
     prefix: 'receipt/',
     what: 'the newest point of each VM of this host that a holder of its replicas has stored',
   },
+  settings: {
+    prefix: 'settings/',
+    what: 'the newest settings of each VM of which this peer holds replicas',
+  },
   pair: {
     prefix: 'pair/',
     what: 'VMs of this host with a synchronous copy: whether it is in sync, and the lease of an armed VM',

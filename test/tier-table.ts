@@ -45,7 +45,7 @@ const TABLE: Table = {
     'node/features/{background-work,balance/loop,hosts/inventory,jobs/restarts,monitoring/absences,placement/sites}',
     'node/features/vms/{acknowledged-commands,arriving-vms,failing-start,lists,silent-hosts,work-completion}',
     'node/features/{backups/drill,failover/between-sites,failover/broken-path,failover/lost-majority}',
-    'node/features/{failover/silent-site,vms/twins}',
+    'node/features/{failover/newest-settings,failover/silent-site,vms/twins}',
     'node/observation/alerts/{delivery,targets}',
     'node/observation/write-check',
     'node/toolkit/{namesakes,peer-names,resolver}',

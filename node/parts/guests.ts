@@ -309,6 +309,7 @@ export class Guests {
     this.unconfirmedGrants.update()
     if (this.unconfirmedGrants.whyCatchingUp() === undefined) this.moves.update()
     this.vms.reconcile()
+    this.points.settingsSender.update()
     this.pairs.host.update()
     this.pairs.siteHost.update()
     this.health.update()

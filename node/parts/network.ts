@@ -60,7 +60,7 @@ export class Network {
       tryToCatchUp: (group) => tryToCatchUp(deps.context(), group),
       // Other sites keep asking for the recovery points of a VM that has left, so its name may come from its newest
       // point.
-      vmName: (vm) => agreement().site.state.vms[vm]?.name ?? deps.context().points.holdings.nameOf(vm),
+      vmName: (vm) => agreement().site.state.vms[vm]?.name ?? deps.context().points.nameOf(vm),
       border: this.border,
       context: deps.context,
     }))

@@ -34,7 +34,7 @@ const unchangeable = (key: string): Outcome<never> =>
  * The keys of a VM's spec that only Godwit reads, whose new values apply at once. All other keys describe the guest's
  * machine, which is created at each start.
  */
-const AT_ONCE: ReadonlySet<string> = new Set([
+export const AT_ONCE: ReadonlySet<string> = new Set([
   'name',
   'project',
   'applied',

@@ -310,7 +310,7 @@ export const RULES: readonly Rule[] = [
   ofData(['move.reserve'], [mesh.thisSite], { free: relation.expected }),
   ofData(['guest.check'], [mesh.thisSite], { free: relation.invitedCheck }),
 
-  storing(['replica.offer', 'backup.exists'], [relation.mayStore], UNSIGNED),
+  storing(['replica.offer', 'replica.settings', 'backup.exists'], [relation.mayStore], UNSIGNED),
   storing(['backup.tend'], [relation.mayStore], { signed: SIGNED['backup.tend'] }),
 
   trusted(

@@ -155,7 +155,7 @@ export function meansVm(context: Context, typed: string, id: VmId, told?: string
     return found.ok && found.value.id === id
   }
   const known = findVm(context, id)
-  const name = known.ok ? known.value.name : (points.holdings.nameOf(id) ?? told ?? id)
+  const name = known.ok ? known.value.name : (points.nameOf(id) ?? told ?? id)
   const site = agreement.mesh.state.sites[homeOf(agreement.mesh.state, id).site]?.name ?? ''
   return find('vm', typed, [{ id, name, site }], config.identity.siteName).ok
 }

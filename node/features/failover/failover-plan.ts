@@ -187,7 +187,7 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
     as: order.as ?? name,
     to: uniqueNameOf(context, toId),
     toId,
-    start: vm?.start ?? !wasOff(source),
+    start: vm?.start ?? !(source.isStopped ?? wasOff(source)),
     point: viewing(context, catalog)(source),
     isCopy: source.copyOf !== undefined,
     ...(survivor && { recoversAt: survivor.peer }),

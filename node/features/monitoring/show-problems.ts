@@ -53,7 +53,7 @@ function* collectFacts(context: Context): Routine<Known> {
   const known = knownTo(context, showStatus(context), breaches)
   const sharedPorts = findSharedPorts(networksOf(context.agreement.mesh.state), known.peers)
   const overdueTakeovers = findOverdueTakeovers(context.agreement.mesh.state, known, (vm) =>
-    context.points.holdings.nameOf(vm),
+    context.points.nameOf(vm),
   )
   return yield* addRemedyFacts(context, { ...known, sharedPorts, overdueTakeovers })
 }

@@ -77,26 +77,33 @@ export const POINT_CATALOG = {
    * Returns one page of the recovery points that this peer holds of a VM. The newest point is included even if only
    * snapshots are requested, because the VM's current state descends from it.
    */
-  'point.page'({ points: { holdings } }, { params: { after, name, snapshots } }) {
-    const vms = holdings.vms().filter((vm) => vm === name || holdings.nameOf(vm) === name)
+  'point.page'({ points }, { params: { after, name, snapshots } }) {
+    const { holdings, settings } = points
+    const vms = holdings.vms().filter((vm) => vm === name || points.nameOf(vm) === name)
     const wanted = vms
       .flatMap((vm) =>
         holdings.of(vm).filter((each, at, own) => !snapshots || each.point.snapshot || at === own.length - 1),
       )
       .filter(({ point }) => point.id > after)
       .toSorted((a, b) => compare(a.point.id, b.point.id))
-    return { points: wanted.slice(0, POINTS_PAGE).map(summaryOf), hasMore: wanted.length > POINTS_PAGE }
+    const page = wanted.slice(0, POINTS_PAGE).map((each) => ({
+      ...summaryOf({ ...each, point: settings.applyTo(each.point) }),
+      isStopped: settings.isStopped(each.point.vm),
+    }))
+    return { points: page, hasMore: wanted.length > POINTS_PAGE }
   },
 
+  /** Returns a recovery point. A VM's newest replica comes with the VM's newest settings (host/held-settings.ts). */
   *'point.read'({ points }, { params: { asStored, evenDamaged, id, name } }) {
     const { point } =
       points.holdings.find({ id, vm: name }) ??
       refuse({ code: 'NOT_FOUND', what: 'recovery point', name: id })
-    if (asStored) return point
+    if (asStored) return points.settings.applyTo(point)
     const resolved = yield* points.resolver.resolveWithin(point, RESOLVE_ANSWER_MS)
     if (resolved === undefined)
       refuse({ code: 'BUSY', vm: point.name, by: 'the hashing of that recovery point' })
-    return resolved.isDamaged && !evenDamaged ? refuse(damagedPoint(point)) : resolved.point
+    if (resolved.isDamaged && !evenDamaged) refuse(damagedPoint(point))
+    return points.settings.applyTo(resolved.point)
   },
 } satisfies Handlers
 

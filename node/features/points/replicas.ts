@@ -1,6 +1,6 @@
 /** Receives, lists and deletes the replicas that this peer holds. Other peers may only add replicas. */
 import type { VmId } from '../../../protocols/ids.ts'
-import { must, refuse } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -17,6 +17,11 @@ export const REPLICAS = {
   *'replica.offer'(context, { params }) {
     const check = () => demandProof(context, params.host, params.point)
     return yield* context.points.receiver.offer(params, check)
+  },
+
+  *'replica.settings'({ points }, { params: { settings, vm } }) {
+    refuseIf(points.receiver.refusalOfSettings(vm, settings))
+    return yield* points.settings.put(settings)
   },
 
   'replica.list': (context) => viewsOf(context),
@@ -66,7 +71,7 @@ const viewsOf = (context: Context): ReplicaView[] =>
 function viewOf(context: Context, points: readonly Point[]): ReplicaView {
   const { mesh } = context.agreement
   const oldest = points[0] as Point
-  const { atMs, name, vm } = points.at(-1) as Point
+  const { atMs, name, vm } = context.points.settings.applyTo(points.at(-1) as Point)
   const { site } = homeOf(mesh.state, vm)
   // A VM that still exists is listed under its current name, because another VM may have the name in its points by now.
   const present = findVm(context, vm)

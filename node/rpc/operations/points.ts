@@ -163,6 +163,8 @@ const summary = z.object({
    * whole images.
    */
   hasChains: z.boolean().optional(),
+  /** Whether the VM is wanted stopped, if its host has told the answering peer. */
+  isStopped: z.boolean().optional(),
 })
 export type Summary = z.infer<typeof summary>
 

@@ -1,9 +1,9 @@
 /**
- * Operations on the replicas that a peer holds (operations.ts), and the request that offers it a replica
+ * Operations on the replicas that a peer holds (operations.ts), and the requests that bring it replicas and settings
  * (peer-questions.ts).
  */
 import { z } from 'zod'
-import { point, step } from '../../../protocols/points.ts'
+import { point, step, vmSettings } from '../../../protocols/points.ts'
 import { shaped } from './points.ts'
 import { IMAGE_ID, listOf, named, type Rows, typedName, VM_ID } from './row.ts'
 
@@ -73,6 +73,25 @@ export const REPLICA_QUESTIONS = {
        * point `from`. Without `from`, it needs the whole images.
        */
       refusesStep: z.object({ from: z.ulid().optional() }).optional(),
+    }),
+    askers: 'home',
+  },
+  /**
+   * Tells the holder of a VM's replicas the VM's newest settings. `behind` is set if the holder keeps others, and is their
+   * serial number.
+   */
+  'replica.settings': {
+    params: z.strictObject({
+      vm: z.string().regex(VM_ID),
+      host: z.string().max(64),
+      settings: shaped(vmSettings),
+    }),
+    answer: z.object({
+      behind: z
+        .int()
+        .min(1)
+        .max(2 ** 47)
+        .optional(),
     }),
     askers: 'home',
   },

@@ -107,6 +107,9 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
   'backup.revive': { point: POINT },
   'replica.offer': { point: POINT, step: { after: POINT.id, deltas: [] } },
+  'replica.settings': {
+    settings: { vm: POINT.vm, epoch: EPOCH, serial: 1, nextPoint: 1, settings: '{}', wanted: 'running' },
+  },
   'policy.apply': { policy: POLICY },
   'policy.test': { policy: POLICY },
   'sleep.means': { card: { macs: [CARD.mac], address: '192.0.2.1' } },

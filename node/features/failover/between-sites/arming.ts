@@ -28,6 +28,8 @@ export type Conditions = {
   /** The reason why the guest's keeper process could not freeze it. */
   readonly whyNoFence: Reason | undefined
   readonly replicas: readonly Replica[]
+  /** Whether a holder would start the VM with `failover: site`, so that the takeover does not end that setting. */
+  readonly knowsFailover: (holder: PeerId) => boolean
   /** The holder of the VM's present lease, and the time since it last confirmed a renewal. */
   readonly lessor: PeerId | undefined
   readonly silentMs: number
@@ -48,12 +50,23 @@ const OBSTACLES: readonly ((c: Conditions) => Reason | false | undefined)[] = [
 
 /** Returns the holder for which the VM may be armed, or the reason why there is none. */
 export function chooseHolder(conditions: Conditions): PeerId | Reason {
-  const { lessor, mesh, replicas, site } = conditions
+  const { knowsFailover, lessor, mesh, replicas, site } = conditions
   const obstacle = firstDefined(OBSTACLES, (each) => each(conditions) || undefined)
   if (obstacle !== undefined) return obstacle
+  // A lease outlasts the moment in which further settings are on their way.
+  const whyUntold = (holder: PeerId): Reason | undefined =>
+    holder === lessor || knowsFailover(holder)
+      ? undefined
+      : because(
+          'temporary',
+          `${uniqueName(mesh, holder) ?? 'its holder'} does not have its newest settings yet`,
+        )
   const choices = replicas
     .filter(({ holder = '' }) => mesh.peers[holder]?.site !== site)
-    .map(({ holder = '', whyLate }) => whyNoSiteFailover(mesh, mesh.peers[holder]?.site) ?? whyLate ?? holder)
+    .map(
+      ({ holder = '', whyLate }) =>
+        whyNoSiteFailover(mesh, mesh.peers[holder]?.site) ?? whyLate ?? whyUntold(holder) ?? holder,
+    )
   const able = choices.filter((each) => typeof each === 'string')
   return able.find((each) => each === lessor) ?? able[0] ?? choices[0] ?? NO_REPLICA
 }

@@ -215,7 +215,7 @@ export class SiteHost {
     const runs = grant.wanted === 'running' && !grant.deleting && this.#ports.hasGuest(vm)
     const known = { lessor, silentMs, isStopping: this.#isStopping, replicas: this.#ports.replicasOf(grant) }
     const whyOff = specOf(grant).failover === 'site' ? (runs ? undefined : OFF) : MANUAL
-    const choice = whyOff ?? chooseHolder({ ...this.#ports.conditionsOf(vm), ...known })
+    const choice = whyOff ?? chooseHolder({ ...this.#ports.conditionsOf(grant), ...known })
     const isCalm = calm.observe(typeof choice === 'string' ? choice : '', SITE_ARM_AFTER_MS) !== undefined
     if (typeof choice !== 'string' || lessor !== undefined) return choice
     if (refusal !== undefined && this.#ports.clock.nowMs() < refusal.untilMs) return refusal

@@ -39,7 +39,7 @@ export type SiteHostPorts = Shared & {
   readonly hasGuest: (vm: VmId) => boolean
   readonly lacksDisks: (vm: VmId) => boolean
   readonly replicasOf: (grant: Grant) => readonly Replica[]
-  readonly conditionsOf: (vm: VmId) => Omit<Conditions, 'isStopping' | 'lessor' | 'replicas' | 'silentMs'>
+  readonly conditionsOf: (grant: Grant) => Omit<Conditions, 'isStopping' | 'lessor' | 'replicas' | 'silentMs'>
   /** Asks the holder in the terms to accept renewals under them. Returns the reason if it does not. */
   readonly open: (vm: VmId, terms: SiteLease) => Routine<Reason | undefined>
   readonly askRenewal: (holder: PeerId, leases: Renewal[], done: Done<Renewed>) => void

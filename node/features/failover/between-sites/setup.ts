@@ -5,7 +5,7 @@ import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { SITE_LEASE_MS } from '../../../../protocols/limits.ts'
 import { ok } from '../../../../protocols/outcome.ts'
 import type { SiteLease } from '../../../../protocols/site-leases.ts'
-import { replacedIn } from '../../../../storage/records.ts'
+import { type Grant, replacedIn } from '../../../../storage/records.ts'
 import { reasonOf } from '../../../base/reasons.ts'
 import { attempt, type Routine } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
@@ -21,6 +21,7 @@ import { catchUp, proposeMesh, proposeSite } from '../../../toolkit/logs.ts'
 import type { Points } from '../../points/host/points.ts'
 import { Holder } from './holder.ts'
 import { SiteHost } from './host.ts'
+import type { SiteHostPorts } from './ports.ts'
 
 export type Dependencies = {
   readonly self: PeerId
@@ -43,7 +44,7 @@ const NO_FENCE = because('needs-restart', 'it was started without `isolation: vm
 
 /** @param links The driver's links, as this kind of lease sees them (../leases/shared-fence.ts). */
 export function siteHostOf(ports: Ports, deps: Dependencies, links: Links): SiteHost {
-  const { agreement, points, rpc, site, vms } = deps
+  const { agreement, points, rpc, vms } = deps
   const { mesh } = agreement
   const nameOf = (peer: PeerId): string => fullName(mesh.state, peer) ?? peer.slice(-8)
   return new SiteHost({
@@ -59,18 +60,7 @@ export function siteHostOf(ports: Ports, deps: Dependencies, links: Links): Site
     hasGuest: (vm) => vms.machineOf(vm) !== undefined,
     lacksDisks: (vm) => vms.lacksDisks(vm),
     replicasOf: (grant) => points.sender.replicasOf(grant),
-    conditionsOf: (vm) => ({
-      mesh: mesh.state,
-      site,
-      configuration: mesh.status().configuration,
-      isLost: (peer) => ['lost', 'asleep'].includes(deps.observation().liveness.stateOf(peer)),
-      hasLevel: Math.min(mesh.level, agreement.site.level) >= SITE_FAILOVER,
-      isMoving:
-        (agreement.site.state.vms[vm]?.move ?? vms.promisedTo(vm)) !== undefined ||
-        deps.isHandedOver(vm) ||
-        vms.isHeld(vm),
-      whyNoFence: ports.drivers.of(vm).pairing ? links.of(vm)?.whyUnable : NO_FENCE,
-    }),
+    conditionsOf: (grant) => conditionsOf(ports, deps, links, grant),
     open: (vm, terms) => open(deps, vm, terms, nameOf(terms.holder ?? '')),
     askRenewal: (holder, leases, done) =>
       rpc.call(
@@ -92,6 +82,30 @@ export function siteHostOf(ports: Ports, deps: Dependencies, links: Links): Site
     nameOf,
     changed: () => deps.changed(),
   })
+}
+
+function conditionsOf(
+  ports: Ports,
+  deps: Dependencies,
+  links: Links,
+  grant: Grant,
+): ReturnType<SiteHostPorts['conditionsOf']> {
+  const { agreement, points, site, vms } = deps
+  const { mesh } = agreement
+  const { vm } = grant
+  return {
+    mesh: mesh.state,
+    site,
+    configuration: mesh.status().configuration,
+    isLost: (peer) => ['lost', 'asleep'].includes(deps.observation().liveness.stateOf(peer)),
+    hasLevel: Math.min(mesh.level, agreement.site.level) >= SITE_FAILOVER,
+    isMoving:
+      (agreement.site.state.vms[vm]?.move ?? vms.promisedTo(vm)) !== undefined ||
+      deps.isHandedOver(vm) ||
+      vms.isHeld(vm),
+    whyNoFence: ports.drivers.of(vm).pairing ? links.of(vm)?.whyUnable : NO_FENCE,
+    knowsFailover: (holder) => points.settingsSender.knowsFailover(grant, holder),
+  }
 }
 
 export function holderOf(ports: Ports, deps: Dependencies): Holder {

@@ -52,6 +52,8 @@ const RETRY_MS = 30_000
 
 type Watch = {
   checkedMs: number
+  /** The serial numbers of the VMs' settings at the last pass. New settings, such as a placement rule, are checked at once. */
+  serials: ReadonlyMap<VmId, number | undefined>
   /** The time since which every read of the mesh's log has succeeded. */
   ledSinceMs: number
   /** The VMs whose newest replica has been turned into whole images since their renewals stopped. */
@@ -93,11 +95,14 @@ export const SITE_TAKEOVERS: Loop<Context> = {
 
 /** Disarms those of the VMs that could not start here. A silent VM of the same site keeps its claim to room. */
 function* checkRenewing(context: Context, site: string, renewing: readonly Armed[], watch: Watch): Routine {
-  const { pairs, ports } = context
+  const { pairs, points, ports } = context
   if (renewing.length === 0) return
   if (whyDiskUnfit(context) !== undefined)
     return void (yield* parallel(renewing, (each) => pairs.holder.giveUp(each)))
-  if (ports.clock.nowMs() < watch.checkedMs + CHECK_MS) return
+  const seen = watch.serials
+  watch.serials = new Map(renewing.map(({ vm }) => [vm, points.settings.of(vm)?.serial]))
+  const hasNews = watch.serials.entries().some(([vm, serial]) => seen.has(vm) && seen.get(vm) !== serial)
+  if (!hasNews && ports.clock.nowMs() < watch.checkedMs + CHECK_MS) return
   watch.checkedMs = ports.clock.nowMs()
   const steps = yield* planFor(context, site, armedHere(context, site), true)
   const isReady = ({ vm }: Armed): boolean =>
@@ -185,7 +190,7 @@ function* takeOver(
   job.endIfCancelled(`the takeover of ${name}`)
   const lostMs = Math.max(0, Math.round(ports.clock.wallMs() - silentMs() - point.atMs))
   yield* pairs.holder.bar(armed, point.id)
-  return yield* takeVm(context, job, point, { from, spec, start: true, lostMs, lease: { epoch, n } })
+  return yield* takeVm(context, job, point, { from, spec, start: planned.start, lostMs, lease: { epoch, n } })
 }
 
 /**
@@ -239,7 +244,7 @@ const armedHere = (context: Context, site?: string): Armed[] =>
 
 function watchOf(context: Context, site: string): Watch {
   const watches = watchesAt(context)
-  const fresh = { checkedMs: context.ports.clock.nowMs(), ledSinceMs: Infinity }
+  const fresh = { checkedMs: context.ports.clock.nowMs(), serials: new Map(), ledSinceMs: Infinity }
   const watch = watches.get(site) ?? {
     ...fresh,
     prepared: new Set<VmId>(),

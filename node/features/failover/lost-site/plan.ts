@@ -161,12 +161,14 @@ export function* planFromOwnReplicas(
   const { peer: host } = context.config.identity
   const view = viewing(context, { points: [] })
   const ready = yield* parallel(replicas, function* (holding): Routine<Candidate> {
-    const { point } = holding
+    const { settings } = context.points
+    const point = settings.applyTo(holding.point)
     const known = {
       id: point.vm,
       name: point.name,
-      spec: point.spec,
-      start: true,
+      // A host of an earlier release sends no settings, but its lease shows that the VM has `failover: site`.
+      spec: settings.of(point.vm) ? point.spec : writeSpec({ ...specOf(point), failover: 'site' }),
+      start: settings.isStopped(point.vm) !== true,
       hasReplica: true,
       isGone: false,
     }

@@ -89,9 +89,9 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
   const copy = copies.all().find(({ name }) => name === `site/${state.sites[site]?.name}`)
   const replicas = points.holdings.vms().flatMap((id) => {
     const point = points.holdings.of(id).findLast(({ role }) => role === 'replica')?.point
-    return point && homeOf(state, id).site === site
-      ? [{ id, name: point.name, atMs: point.atMs, isOff: wasOff(point) }]
-      : []
+    if (point === undefined || homeOf(state, id).site !== site) return []
+    const { atMs, name } = points.settings.applyTo(point)
+    return [{ id, name, atMs, isOff: points.settings.isStopped(id) ?? wasOff(point) }]
   })
   const vms = Object.values(copy?.state.vms ?? {})
     .filter(({ deleting }) => !deleting)

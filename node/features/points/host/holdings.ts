@@ -90,11 +90,6 @@ export class Holdings {
     return this.#held.of(vm)
   }
 
-  /** Returns the name that a VM had at its newest recovery point here, or `undefined` if this peer has no point of it. */
-  nameOf(vm: VmId): string | undefined {
-    return this.of(vm).at(-1)?.point.name
-  }
-
   /** Returns the number and the lineage for the next recovery point of a VM in this ownership epoch. */
   nextPlace(vm: VmId, epoch: Epoch): Pick<Point, 'lineage' | 'number'> {
     const before = this.of(vm).findLast(({ point }) => compareEpochs(point.epoch, epoch) === 0)?.point

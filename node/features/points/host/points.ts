@@ -7,6 +7,8 @@
  *     expiry.ts             decides when to delete a point
  *     replica-sender.ts     offers points to other peers
  *     replica-receiver.ts   downloads the points that other peers offer
+ *     settings-sender.ts    sends a VM's settings to the holders of its replicas
+ *     held-settings.ts      stores the settings that other peers send
  *     resolver.ts           computes the disk images of a point that has deltas
  *     kept-points.ts        makes points of disks that were set aside
  *     following.ts          transfers snapshots to a VM's new host after a move
@@ -27,6 +29,7 @@ import { isAutomatic, isOverdue, isSpare } from './automatic-points.ts'
 import { withoutOldStep } from './delta-chains.ts'
 import { expired } from './expiry.ts'
 import type { HeldPoints } from './held-points.ts'
+import { HeldSettings } from './held-settings.ts'
 import { type Holding, Holdings, imagesIn } from './holdings.ts'
 import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
 import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
@@ -37,6 +40,7 @@ import { ReadOrders } from './read-orders.ts'
 import { Resolver } from './resolver.ts'
 import { FAST_DISKS } from '../../../../protocols/features.ts'
 import { Schedule } from './schedule.ts'
+import { SettingsSender } from './settings-sender.ts'
 import type { Pull } from '../../images/store/downloads.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { HostSecrets } from '../../../reconcile/host-secrets.ts'
@@ -78,6 +82,7 @@ export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
   *run({ points, vms }) {
     const held = points.holdings.vms()
     points.readOrders.forgetUnheld()
+    points.settings.forgetUnheld()
     if (vms.isStarted) points.holdings.forgetDeleted((vm) => vms.grantOf(vm) === undefined)
     if (!vms.isStarted || held.length === 0) return
     points.holdings.saveUptime()
@@ -93,6 +98,8 @@ export class Points {
   readonly schedule: Schedule
   readonly receiver: ReplicaReceiver
   readonly sender: ReplicaSender
+  readonly settings: HeldSettings
+  readonly settingsSender: SettingsSender
   readonly kept: KeptPoints
   readonly following: Following
   readonly #ports: Ports
@@ -134,11 +141,28 @@ export class Points {
       this.schedule,
       this.resolver,
     )
+    this.settings = new HeldSettings(ports.store, this.holdings)
+    this.settingsSender = new SettingsSender(
+      {
+        ...ports,
+        homeOf,
+        receiptsOf: (vm) => this.sender.receiptsOf(vm),
+        hastenPoint: (vm) => this.schedule.hasten(vm),
+      },
+      this.holdings,
+    )
     this.following = new Following(ports, this.holdings)
   }
 
   stop(): void {
     this.sender.stop()
+    this.settingsSender.stop()
+  }
+
+  /** Returns the newest name of a VM that this peer knows from its recovery points, if it holds any. */
+  nameOf(vm: VmId): string | undefined {
+    const newest = this.holdings.of(vm).at(-1)?.point
+    return newest && this.settings.applyTo(newest).name
   }
 
   /**

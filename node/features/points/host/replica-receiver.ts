@@ -15,7 +15,7 @@ import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { REPLICA_ANSWER_MS, REPLICAS_KEPT_MAX } from '../../../../protocols/limits.ts'
 import { must, refuseIf } from '../../../../protocols/outcome.ts'
-import { type Point, type Step } from '../../../../protocols/points.ts'
+import { type Point, type Step, type VmSettings } from '../../../../protocols/points.ts'
 import { attempt, type Branch, cancellable, type Routine, spawn, waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Events } from '../../../base/events/event-log.ts'
@@ -115,6 +115,26 @@ export class ReplicaReceiver {
     return must(outcome) ? { isStored: true } : { isStored: false, refusesStep: {} }
   }
 
+  /** Returns why the settings that a peer sends for a VM are refused. An invented epoch would void all later settings. */
+  refusalOfSettings(vm: VmId, told: VmSettings): Failure | undefined {
+    if (told.vm !== vm)
+      return { code: 'FRAME_INVALID', at: 'replica.settings', expected: 'settings of that VM' }
+    if (!this.#isAheadOfLogs(told)) return undefined
+    return {
+      code: 'STALE',
+      what: `the epoch of ${vm}`,
+      expected: 'one that a log has',
+      found: printEpoch(told.epoch),
+    }
+  }
+
+  #isAheadOfLogs({ epoch, vm }: Pick<Point, 'epoch' | 'vm'>): boolean {
+    const { mesh, site } = this.#ports.agreement
+    const placed = site.state.vms[vm]?.epoch
+    if (placed !== undefined && compareEpochs(epoch, placed) > 0) return true
+    return compareHomes(epoch, homeOf(mesh.state, vm).epoch) > 0
+  }
+
   /** Returns the newest replica, if the offered deltas could be applied on top of it. */
   #continuable({ point, step, vm }: Offer): Point | undefined {
     const { isDamaged, mayUseDeltas } = this.#ports
@@ -130,7 +150,7 @@ export class ReplicaReceiver {
    * stale log ends once the log has caught up.
    */
   #refusal({ point, step, vm }: Offer): Failure | undefined {
-    const { mesh, site } = this.#ports.agreement
+    const { site } = this.#ports.agreement
     if (point.vm !== vm || point.snapshot !== undefined) return invalid('a scheduled point of that VM')
     const isNamed = ({ image, slot }: Step['deltas'][number]): boolean => point.disks[slot]?.image === image
     if (
@@ -151,10 +171,7 @@ export class ReplicaReceiver {
       expected,
       found: printEpoch(point.epoch),
     })
-    const home = homeOf(mesh.state, vm).epoch
-    const placed = site.state.vms[vm]?.epoch
-    if (compareHomes(point.epoch, home) > 0 || (placed && compareEpochs(point.epoch, placed) > 0))
-      return stale('one that a log has')
+    if (this.#isAheadOfLogs(point)) return stale('one that a log has')
     const replicas = this.#replicasOf(vm)
     const newest = [replicas.at(-1)?.point, this.#arrivals.get(vm)?.point].find(
       (each) => each && compareEpochs(each.epoch, point.epoch) > 0,

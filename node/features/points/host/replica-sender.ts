@@ -211,6 +211,10 @@ export class ReplicaSender {
     }))
   }
 
+  receiptsOf(vm: VmId): Pick<Receipt, 'holder' | 'point'>[] {
+    return (this.#streams.get(vm) ?? []).flatMap(({ receipt }) => receipt ?? [])
+  }
+
   /**
    * Returns the disks of a recovery point that both this host and the destination of a move have. For a move to another
    * site, a replica on any host of that site counts.

@@ -37,6 +37,8 @@ type Turn = {
   isUnchanged: boolean
   /** The value of `vms.copiesOf` at the last update. A change means that the stopped VM's disks may have changed. */
   copies?: number
+  /** Whether the VM's next recovery point is due before its interval has passed. */
+  isHastened?: boolean
 }
 
 /**
@@ -44,6 +46,8 @@ type Turn = {
  * everything it has written must be read.
  */
 type Capture = { readonly isFirst: boolean; run(): Routine }
+
+type Senders = Readonly<Record<'sender' | 'settingsSender', { update(): void }>>
 
 const TICK_MS = 1_000
 /**
@@ -66,23 +70,23 @@ const KEEP_MS_MAX = 2 ** 50
  * The loop that makes scheduled recovery points. Its run with the empty key reads the protection rules of all VMs,
  * which is too slow for `due`. Each VM that this run chooses then gets a run of its own.
  */
-export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { update(): void } }; vms: Vms }> =
-  {
-    name: 'point-schedule',
-    on: 'every-peer',
-    outlastsRemoval: true,
-    due: ({ points }) => ['', ...points.schedule.running.keys()],
-    delayMs: 0,
-    isFailing: ({ points }) => points.schedule.isFailing(),
-    *run({ points, vms }, vm) {
-      const capture = points.schedule.running.get(vm)
-      if (capture !== undefined) return yield* capture.run()
-      yield* sleep(TICK_MS)
-      if (!vms.isStarted) return
-      points.schedule.update()
-      points.sender.update()
-    },
-  }
+export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule } & Senders; vms: Vms }> = {
+  name: 'point-schedule',
+  on: 'every-peer',
+  outlastsRemoval: true,
+  due: ({ points }) => ['', ...points.schedule.running.keys()],
+  delayMs: 0,
+  isFailing: ({ points }) => points.schedule.isFailing(),
+  *run({ points, vms }, vm) {
+    const capture = points.schedule.running.get(vm)
+    if (capture !== undefined) return yield* capture.run()
+    yield* sleep(TICK_MS)
+    if (!vms.isStarted) return
+    points.schedule.update()
+    points.sender.update()
+    points.settingsSender.update()
+  },
+}
 
 /** The failures of a capture that end by themselves. The capture is tried again soon, and nothing is reported. */
 const PASSING: ReadonlySet<string> = new Set(['BUSY', 'VM_INCOMPLETE'])
@@ -117,6 +121,11 @@ export class Schedule {
     return this.#turns.values().some(({ failure }) => failure !== undefined)
   }
 
+  /** Makes the VM's next recovery point due at once. */
+  hasten(vm: VmId): void {
+    this.#turnOf(vm).isHastened = true
+  }
+
   /** Chooses the next recovery points to make. */
   update(): void {
     const { vms } = this.#ports
@@ -136,7 +145,8 @@ export class Schedule {
       const copies = vms.copiesOf(grant.vm)
       turn.isUnchanged &&= !vms.hasGuest(grant.vm) && copies === (turn.copies ?? 0) && this.#isOfNewest(grant)
       turn.copies = copies
-      const isDue = nowMs >= Math.max(turn.notBeforeMs, (turn.lastMs ?? -Infinity) + everyMs)
+      const dueMs = turn.isHastened === true ? nowMs : (turn.lastMs ?? -Infinity) + everyMs
+      const isDue = nowMs >= Math.max(turn.notBeforeMs, dueMs)
       if (isDue && !turn.isUnchanged && !this.running.has(grant.vm))
         this.#due.set(grant.vm, {
           isFirst: turn.lastMs === undefined,
@@ -166,12 +176,14 @@ export class Schedule {
       KEEP_MS_MAX,
       lifetimeMs(keep, clock.wallMs(), this.#newest(vm)?.point.atMs, historyMsOf(rule)),
     )
+    const wasHastened = turn.isHastened
     try {
       const outcome = yield* attempt(this.#capturer.capture(vm, { cause: 'schedule', keepMs }))
       const nowMs = this.#holdings.uptimeMs()
       turn.notBeforeMs = nowMs + GAP_MS
       if (outcome.ok) {
         if (turn.failure !== undefined) events.record('protection-resumed', { vm, name })
+        if (wasHastened === true) turn.isHastened = false
         const isUnchanged = outcome.value.guest === 'off'
         Object.assign(turn, { lastMs: beganMs, failures: 0, failure: undefined, isUnchanged })
       } else if (!PASSING.has(outcome.failure.code) && this.#ports.vms.grantOf(vm) !== undefined) {
