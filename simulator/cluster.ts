@@ -5,7 +5,7 @@
  */
 import { type Routine, Runner } from '../node/base/routine.ts'
 import { type Answer, type Method, OPERATIONS } from '../node/rpc/operations.ts'
-import { FEATURE_LEVEL } from '../protocols/features.ts'
+import { FEATURE_LEVEL, SITE_RIGHTS } from '../protocols/features.ts'
 import { firstMembers, foundingOps, MESH_GROUP, siteGroupOf } from '../node/state/genesis.ts'
 import type { Failure } from '../protocols/errors.ts'
 import { newSiteId, newUlid } from '../protocols/ids.ts'
@@ -60,6 +60,9 @@ export type GroupName = 'mesh' | 'site'
 
 const KNOCK_MS = 5_000
 const AGAIN_MS = 500
+/** The time between the joins of two hosts, and the longest wait for a new mesh's feature level. */
+const STAGGER_MS = 20
+const LEVEL_MS = 2_000
 
 export class Cluster {
   readonly world: World
@@ -154,10 +157,17 @@ export class Cluster {
       group,
       voters: firstMembers(peers, this.#random),
     }))
+    // `token create --trusted` waits for the new mesh's feature level. The hosts wait for it here, to keep their order.
+    const invite = (leftMs: number): void => {
+      if (leftMs > 0 && (first.node?.context.agreement.mesh.level ?? 0) < SITE_RIGHTS)
+        return void this.world.after(STAGGER_MS, () => invite(leftMs - STAGGER_MS))
+      others.forEach((host, index) =>
+        this.world.after(STAGGER_MS * index, () => this.join(host, first, joined)),
+      )
+    }
     const joined = (): void => {
       this.formed++
-      if (this.formed === this.founders.length)
-        others.forEach((host, index) => this.world.after(20 * index, () => this.join(host, first, joined)))
+      if (this.formed === this.founders.length && others.length > 0) invite(LEVEL_MS)
       if (this.formed === this.hosts.length) done()
     }
     for (const host of this.founders) {

@@ -29,7 +29,7 @@ function agreedAt({ identity, node }: SimHost): object {
   return {
     identity: { ...known, siteOfMesh: nameOf(ownSite) },
     founder,
-    // `admitted` is left out: the first peers join before the feature level that records it is on.
+    // `admitted` is left out: it holds the time of each admission.
     peers: inOrder(
       Object.values(peers).map((peer) => ({ ...peer, site: nameOf(peer.site), admitted: undefined })),
     ),
