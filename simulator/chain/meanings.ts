@@ -176,8 +176,8 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
   'backup prune': ({ rest }) => ({ about: rest.slice(1), destroys: /^backups/ }),
   'vm failover': ({ flag, rest }) => ({
     about: rest.length > 0 ? rest : lastSeenOn(flag('host')),
-    // A VM that leaves its silent site gets another name if its own is taken there.
-    touches: new RegExp(`^host|^name|${HARDWARE.source}`),
+    // For a silent site the command is `site recover` for one VM, which orders.ts records once it happens.
+    touches: new RegExp(`^host|${HARDWARE.source}`),
     goesBack: true,
     forces: true,
   }),

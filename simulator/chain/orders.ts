@@ -51,6 +51,8 @@ export class Orders {
   /** The VMs for which an operator has asked for `failover: site`, and the ids of their automatic takeovers. */
   readonly #mayTakeOver = new Set<string>()
   readonly #takeovers = new Set<string>()
+  /** The VMs that an operator has failed over by force, which takes them to another site if theirs is silent. */
+  readonly #mayLeave = new Set<string>()
   #seen: ReadonlyMap<string, Vm> | undefined
 
   constructor(shops: Shops) {
@@ -72,6 +74,8 @@ export class Orders {
     this.all.push(order)
     this.#resolve(order)
     if (order.flag('failover') === 'site') for (const vm of order.vms.keys()) this.#mayTakeOver.add(vm)
+    if (order.command === 'vm failover' && order.flag('as') === undefined)
+      for (const vm of order.vms.keys()) this.#mayLeave.add(vm)
     return order
   }
 
@@ -87,7 +91,7 @@ export class Orders {
    * runs.
    */
   look(): void {
-    if (this.#mayTakeOver.size > 0) this.#noteTakeovers()
+    if (this.#mayTakeOver.size + this.#mayLeave.size > 0) this.#noteTakeovers()
     const vms = this.#shops.vms()
     if (vms === this.#seen) return
     this.#seen = vms
@@ -116,13 +120,14 @@ export class Orders {
   }
 
   /**
-   * Records each automatic takeover by another site as a recovery of that one VM. It forces nothing, so the VM may still
-   * not run twice.
+   * Records each takeover by another site as a recovery of that one VM. The record forces nothing, so after an automatic
+   * takeover the VM may still not run twice.
    */
   #noteTakeovers(): void {
     for (const at of this.#shops.up())
       for (const { m, recovered, vm } of Object.values(at.node?.context.agreement.mesh.state.moves ?? {})) {
-        if (recovered?.lease === undefined || !this.#mayTakeOver.has(vm) || this.#takeovers.has(m)) continue
+        const allowed = recovered?.lease === undefined ? this.#mayLeave : this.#mayTakeOver
+        if (recovered === undefined || !allowed.has(vm) || this.#takeovers.has(m)) continue
         this.#takeovers.add(m)
         const { nowMs } = this.#shops.world
         const vms = new Map(this.formerVms().flatMap((each) => (each.id === vm ? [[vm, each] as const] : [])))
