@@ -114,6 +114,12 @@ export const protection = z.strictObject({
 
 export type Protection = z.infer<typeof protection>
 
+/** A VM's rule in force, whose lists may have the entries of both its own rule and its site's. */
+export const protectionInForce = protection.extend({
+  replicas: z.array(z.string()).optional().describe('as in the spec'),
+  backups: z.array(backupRule).optional().describe('as in the spec'),
+})
+
 /** The rule in a VM's spec, which may take kinds of protection from its site's rule (rule-kinds.ts). */
 export const ownProtection = protection.extend({
   inherit: z

@@ -141,7 +141,8 @@ export const set = (flags: readonly string[], changes: Partial<VmSpec>): Step =>
 
 export const protect: Step = {
   ...command('protect', '--keep', '9d'),
-  after: (before) => withSpec(before, { protect: { ...before.spec.protect, keep: '9d' } }),
+  after: (before) =>
+    withSpec(before, { protect: { ...(before.spec.protect ?? { inherit: true }), keep: '9d' } }),
 }
 
 /** Changes one disk, and restarts the guest. `change` returns the flags, the slot, and the disk that is in it afterwards. */

@@ -6,8 +6,6 @@ import type { SiteState, SiteVm } from '../../state/site.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { isUnder, keysBetween } from '../../vm/spec-paths.ts'
-import { ruleInForce } from '../../vm/rule-kinds.ts'
-import { siteRule } from '../../vm/site-rule.ts'
 
 /**
  * Refuses a change to a key that the VM's fleet locks. `project` is always locked, because the operators of the fleet's
@@ -18,13 +16,7 @@ export function whyLocked(site: SiteState, vm: SiteVm, next: VmSpec): Failure | 
   if (fleet === undefined) return undefined
   const terms = JSON.parse(fleet.head.target?.terms ?? '{}') as { locked?: string[] }
   const locked = ['project', ...(next.barred === undefined ? [] : ['barred']), ...(terms.locked ?? [])]
-  // `inherit` and `without` change a locked key of `protect` without naming it, so the rules in force are compared too.
-  const inForce = (spec: VmSpec): VmSpec => ({
-    ...spec,
-    protect: ruleInForce(spec.protect, siteRule(site.protect)),
-  })
-  const keys = [...keysBetween(specOf(vm), next), ...keysBetween(inForce(specOf(vm)), inForce(next))]
-  const key = keys.find((each) => isUnder(locked, each))
+  const key = keysBetween(specOf(vm), next).find((each) => isUnder(locked, each))
   const why = `fleet ${fleet.name} locks ${key} of ${vm.name}`
   return key === undefined
     ? undefined

@@ -1,6 +1,6 @@
 /** Operations that change a VM's spec, or tell what specs a host can run (operations.ts). */
 import { z } from 'zod'
-import { protection, ruleChange } from '../../vm/spec-protection.ts'
+import { protectionInForce, ruleChange } from '../../vm/spec-protection.ts'
 import { withSite } from '../views.ts'
 import { awaited, changesVm, flag, named, nothing, type Rows } from './row.ts'
 
@@ -86,7 +86,7 @@ export const VM_MACHINE = {
   /** Changes a VM's protection rule, which includes regular backups. Concurrent changes do not overwrite each other. */
   'vm.protect': {
     params: named.extend(ruleChange.shape),
-    answer: protection.extend({ vm: z.string() }),
+    answer: protectionInForce.extend({ vm: z.string() }),
     kind: 'protection',
     ...changesVm,
   },

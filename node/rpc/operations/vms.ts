@@ -20,7 +20,7 @@ import {
   typedName,
 } from './row.ts'
 import { vmName } from '../../vm/spec.ts'
-import { protection } from '../../vm/spec-protection.ts'
+import { protectionInForce } from '../../vm/spec-protection.ts'
 import { choiceView } from '../choice-view.ts'
 
 const unmadeDisk = z.object({
@@ -149,7 +149,7 @@ export const VMS = {
     answer: z.object({
       vm: vmView,
       spec: vmSpec,
-      protect: protection
+      protect: protectionInForce
         .optional()
         .describe(
           "the rule in force: the spec's, with what it inherits from the site's; turned round where the VM has arrived at its replica",

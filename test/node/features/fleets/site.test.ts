@@ -188,6 +188,16 @@ test('a good, a broken and a good revision keep the data disk and what the staff
   t.like(shop.set({ barred: 'sold' }), { failure: { why: 'fleet till locks barred of till' } })
 })
 
+test("a fleet's rule decides what its VM inherits", (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  shop.value('bb-1', 'site.protect', { changes: { replicas: ['aa'] } })
+  shop.value('bb-1', 'vm.protect', { name: 'till', changes: { keep: '9d' } })
+  t.deepEqual(specOf(shop.named()).protect, { inherit: true, keep: '9d' })
+  shop.rollOut('base', { vm: { protect: { every: '1h' } } })
+  t.deepEqual(specOf(shop.named()).protect, { every: '1h', keep: '9d' })
+})
+
 for (const [what, memoryMiB, change] of [
   ["a change to the revision's value", 512, (shop: Shop) => shop.set({ memoryMiB: 512 })],
   ['that change and a reset', 512, (shop: Shop) => [shop.set({ memoryMiB: 512 }), shop.order('reset')]],

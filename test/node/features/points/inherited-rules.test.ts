@@ -80,6 +80,16 @@ test('a flag adds or ends one kind of protection, and leaves the others', async 
   t.deepEqual(mesh.value('aa-1', 'site.protect', { changes: {} }), { ...both, site: 'aa' })
 })
 
+test('a VM has the backups of its own rule and of its site, also if they are more than one rule may have', (t) => {
+  const mesh = new Sites()
+  const backups = (...places: string[]) => places.map((to) => ({ ...NIGHTLY, to }))
+  mesh.value('aa-1', 'site.protect', { changes: { backups: backups('/a', '/b', '/c', '/d') } })
+  mesh.value('aa-1', 'vm.protect', { name: 'db', addBackup: NIGHTLY })
+  mesh.run(10_000)
+  const { protect } = mesh.value<Answer<'vm.show'>>('bb-1', 'vm.show', { name: 'aa/db' })
+  t.deepEqual(protect?.backups, backups('/a', '/b', '/c', '/d', '/nas'))
+})
+
 test('a new VM with a standby inherits the other kinds', async (t) => {
   const mesh = new Sites()
   await mesh.type('vm create web --image base --memory 32MiB --rpo 0 --detach')

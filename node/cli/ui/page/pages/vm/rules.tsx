@@ -148,7 +148,7 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover, protect: own } }: Sho
           ...edit({ every, keep }),
           about: 'A shorter time under Keep also deletes older points that exist.',
         },
-        ...(every ? [{ ...offer('End', { off: true }), isDangerous: true }] : []),
+        ...(every ? [{ ...offer('Turn off', { off: true }), isDangerous: true }] : []),
       ],
     },
     {
