@@ -203,6 +203,59 @@ test.serial('a damaged copy does not count until it is repaired', async (t) => {
   t.deepEqual(mesh.value('bb-1', 'image.vouch', { images: [mesh.image] }), { held: [true] })
 })
 
+longSerial('a damaged copy displaces no copy of a host that is cut off', async (t) => {
+  const mesh = new Keepers(...['aa', 'bb', 'cc', 'dd', 'ee'].map((name) => site(name)))
+  t.regex(await mesh.type('image pin base --copies 3'), /^0 .*keepers: +aa-1,bb-1,cc-1\n/s)
+  mesh.run(120_000)
+  const keepers = () => mesh.context('aa-1').agreement.mesh.state.pins?.[mesh.image]?.keepers ?? []
+  for (const name of ['bb', 'cc']) mesh.cluster.network.cutSite(name)
+  const { chunks } = mesh.host('aa-1')
+  chunks.damage([...chunks.held().keys()][0] ?? '')
+  mesh.run(LOST_MS + 120_000)
+  // The command would wait for the repair, so only its request is sent.
+  must(mesh.typed('aa-1', 'image.copies.set', { name: 'base', copies: 1 }))
+  mesh.run(120_000)
+  t.is(keepers().length, 3)
+})
+
+test.serial('no copy is released before the keeper that stays has looked at its own', async (t) => {
+  const mesh = new Keepers(site('aa'), site('bb'))
+  t.regex(await mesh.type('image pin base --copies 2'), /^0 /)
+  mesh.run(120_000)
+  const { chunks } = mesh.host('aa-1')
+  const [id = ''] = chunks.held().keys()
+  chunks.damage(id)
+  chunks.read(id, () => {})
+  t.regex(await mesh.type('image pin base --copies 1'), /^0 /)
+  const keepers = () => mesh.context('aa-1').agreement.mesh.state.pins?.[mesh.image]?.keepers ?? []
+  mesh.until('a copy is released', () => keepers().length === 1)
+  t.true(mesh.cluster.hosts.some((host) => host.terms.id === keepers()[0] && host.chunks.held().has(id)))
+})
+
+test.serial('a host that has pruned the image from an undone drain does not confirm it', async (t) => {
+  const mesh = new Keepers(site('aa', 2))
+  const heir = mesh.host('aa-2')
+  const offer = { from: mesh.host('aa-1').terms.id, what: { image: mesh.image, bytes: 64 * 4_096 } }
+  const drain = (undo: boolean): void => {
+    mesh
+      .context('aa-1')
+      .agreement.proposeMesh({ kind: 'peer-drain', peer: offer.from, draining: !undo }, must)
+    mesh.run(5_000)
+  }
+  const isStored = () => mesh.value<Answer<'sleep.inherit'>>('aa-2', 'sleep.inherit', offer).isStored
+  const write = heir.chunks.write.bind(heir.chunks)
+  heir.chunks.write = (...terms) => void mesh.world.after(3_000, () => write(...terms))
+  drain(false)
+  t.false(isStored())
+  mesh.run(15_000)
+  t.regex(await mesh.type('image prune --yes', 'aa-2'), /base .*stays/, 'a drained host is no second copy')
+  drain(true)
+  t.regex(await mesh.type('image prune --yes', 'aa-2'), /base .*goes/)
+  drain(false)
+  mesh.until('the heir confirms the image', isStored)
+  t.deepEqual(mesh.value('aa-2', 'image.vouch', { images: [mesh.image] }), { held: [true] })
+})
+
 test.serial('a sleeping keeper counts, and a sleeping host is not chosen', async (t) => {
   const mesh = new Keepers(site('aa'), site('bb', 2))
   t.regex(await mesh.type('image pin base --copies 3'), /^0 /)

@@ -6,28 +6,16 @@ import type { Progress } from '../../../migration/swarm/progress.ts'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { FLEET_COUNT_MAX, FLEETS_MAX } from '../../../protocols/limits.ts'
-import { must, refuse } from '../../../protocols/outcome.ts'
-import { type Branch, poll, type Routine, spawn, suspend, waitFor } from '../../base/routine.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { cancellable, poll, type Routine, suspend } from '../../base/routine.ts'
 import { tryAgent, tryChecks } from '../../drivers/guest-access/checks.ts'
 import { systemLabelOf } from '../../state/disk-labels.ts'
 import { memory } from '../../toolkit/feature.ts'
+import { FollowedWork } from '../../toolkit/followed-work.ts'
 import { nameOfCheck } from '../../vm/check-text.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
-
-/**
- * A download of images or a capture of a VM's disks. It outlasts the request that starts it, and the site's leader asks
- * again until it has ended.
- */
-type Work = {
-  readonly subject: string
-  branch?: Branch<DiskState>
-  endedMs?: number
-  download?: { cancel(): void }
-  progress?: Progress
-  use?: { release(): void }
-}
 
 /** A request from the site's leader waits this long for its download or disk capture to end. */
 const WAIT_MS = 2_000
@@ -41,29 +29,44 @@ const POINT_FRESH_MS = 60_000
 /** An update waits this long for another recovery point of its VM, before that counts as a failed attempt. */
 const TURN_MS = 60_000
 
-const worksOf = memory(() => new Map<string, Work>())
+const worksOf = memory(({ bugs, ports: { clock } }: Context) => {
+  const runner = bugs.runner('the work for a fleet')
+  const terms = { waitMs: WAIT_MS, max: FLEETS_MAX * FLEET_COUNT_MAX }
+  return {
+    downloads: new FollowedWork<true>(clock, runner, { ...terms, freshMs: Infinity }),
+    captures: new FollowedWork<DiskState>(clock, runner, { ...terms, freshMs: POINT_FRESH_MS }),
+    /** The progress of the running downloads, by their keys. */
+    progress: new Map<string, Progress>(),
+  }
+})
 
 export const FLEET_HOST_WORK = {
   /** Downloads a fleet's images, and keeps them until the fleet asks for other images. */
   *'fleet.fetch'(context, { params: { holders, images, isNext, name } }) {
+    const { pull, retention } = context
+    const { downloads, progress } = worksOf(context)
     const subject = imagesOf(images).join()
-    const isBegun = worksOf(context).get(`${name} true`)?.subject === subject
-    const key = `${name} ${isNext || isBegun}`
-    const fetched = yield* follow(context, { key, subject, freshMs: Infinity }, function* (work) {
-      work.use = context.retention.use(...imagesOf(images))
-      yield* waitFor(
-        (done) =>
-          (work.download = context.pull({ images, holders }, (progress) => (work.progress = progress), done)),
-      )
-      return images
+    const key = `${name} ${isNext || downloads.subjectOf(`${name} true`) === subject}`
+    const hasEnded = yield* downloads.follow(key, subject, function* (signal) {
+      const use = retention.use(...imagesOf(images))
+      signal.addEventListener('abort', () => use.release())
+      try {
+        yield* cancellable(signal, (done) => pull({ images, holders }, (now) => progress.set(key, now), done))
+        return true
+      } finally {
+        progress.delete(key)
+      }
     })
-    return { isDone: fetched !== undefined }
+    const isDone = hasEnded === true && (yield* retention.remoteCopies.holdsAll(imagesOf(images)))
+    // The next request repairs images that have lost chunks since their download.
+    if (hasEnded && !isDone) downloads.forget(key)
+    return { isDone }
   },
 
   'fleet.downloads': (context, { params: { name } }) =>
     [false, true].flatMap((isNext) => {
-      const { endedMs, progress } = worksOf(context).get(`${name} ${isNext}`) ?? {}
-      if (progress === undefined || endedMs !== undefined) return []
+      const progress = worksOf(context).progress.get(`${name} ${isNext}`)
+      if (progress === undefined) return []
       const { doneBytes, sources, totalBytes, wireBytes } = progress
       return { host: context.config.identity.peerName, doneBytes, totalBytes, wireBytes, sources }
     }),
@@ -74,8 +77,7 @@ export const FLEET_HOST_WORK = {
     if (vms.machineOf(vm)?.paused === 'operator')
       refuse({ code: 'ILLEGAL_STATE', vm: grant?.name ?? vm, state: 'paused', wanted: 'updated' })
     const subject = JSON.stringify([grant?.epoch, grant?.spec, ports.drivers.disks.renewalOf(vm)])
-    const terms = { key: vm, subject, freshMs: POINT_FRESH_MS }
-    const disks = yield* follow(context, terms, () => capture(context, vm))
+    const disks = yield* worksOf(context).captures.follow(vm, subject, () => capture(context, vm))
     return { ...(disks && { disks: [...disks] }) }
   },
 
@@ -125,40 +127,4 @@ function* capture({ points: { capturer } }: Context, vm: VmId): Routine<DiskStat
   const order = { cause: 'update', keepMs: POINT_KEEP_MS } as const
   const point = yield* capturer.capture(vm, order)
   return point.disks
-}
-
-/** Starts a download or disk capture unless it is in progress or done. Returns undefined while it is in progress. */
-function* follow(
-  context: Context,
-  { freshMs, key, subject }: { key: string; subject: string; freshMs: number },
-  perform: (work: Work) => Routine<DiskState>,
-): Routine<DiskState | undefined> {
-  const { clock } = context.ports
-  const works = worksOf(context)
-  const known = works.get(key)
-  const isSame = known?.subject === subject && clock.nowMs() - (known.endedMs ?? Infinity) < freshMs
-  const work: Work = isSame ? known : { subject }
-  function* run(): Routine<DiskState> {
-    try {
-      return yield* perform(work)
-    } finally {
-      work.endedMs = clock.nowMs()
-    }
-  }
-  if (!isSame) {
-    forget(works, key)
-    if (works.size >= FLEETS_MAX * FLEET_COUNT_MAX) forget(works, works.keys().next().value)
-    works.set(key, work)
-    work.branch = yield* spawn(run())
-  }
-  const outcome = yield* poll(WAIT_MS, () => work.branch?.outcome)
-  if (outcome?.ok === false && works.get(key) === work) forget(works, key)
-  return outcome && must(outcome)
-}
-
-function forget(works: Map<string, Work>, key = ''): void {
-  const { download, use } = works.get(key) ?? {}
-  download?.cancel()
-  use?.release()
-  works.delete(key)
 }

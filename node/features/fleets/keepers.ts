@@ -33,6 +33,7 @@ export const keptRevision = (
 ): Kept => ({
   image: file.image,
   copies: REVISION_HOLDERS,
+  keepersMax: REVISION_HOLDERS,
   keepers,
   damaged: [],
   mayKeep: () => true,

@@ -168,8 +168,13 @@ function* keep(context: Context, file: DiskImage, from: PeerId[], isOwn: boolean
   const lease = revisions.lease(file) ?? refuse(BUSY)
   revisions.keep(lease, { file, keepers: from }, isOwn)
   const end = yield* poll(PROGRESS_MS, () => lease.end)
-  if (end?.ok !== false) return { isKept: end !== undefined, doneBytes: lease.doneBytes }
-  delete lease.end
-  delete lease.download
-  refuse(end.failure)
+  const { doneBytes, images } = lease
+  if (end === undefined) return { isKept: false, doneBytes }
+  if (end.ok && (yield* context.retention.remoteCopies.holdsAll(images))) return { isKept: true, doneBytes }
+  // The next request starts a new download, which also repairs a copy that has lost chunks.
+  if (lease.end === end) {
+    delete lease.end
+    delete lease.download
+  }
+  return end.ok ? { isKept: false, doneBytes } : refuse(end.failure)
 }

@@ -10,6 +10,7 @@ import type { Point } from '../../../protocols/points.ts'
 import { attempt, poll, type Routine, suspend } from '../../base/routine.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
 import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
+import { imagesIn } from '../points/host/holdings.ts'
 import { findSoleCopies, type Kind, type SoleCopy } from './sole-copies.ts'
 import type { Context } from './context.ts'
 
@@ -129,7 +130,9 @@ function* sendAfterVm(context: Context, { id, vm }: Point, goesOn: () => boolean
       // A host that already holds the point as a replica neither fetches it again nor asks this host to delete it, so
       // that case is checked first.
       const held = yield* attempt(ask(context, found.value.host, 'point.read', { name: vm, id }))
-      if (held.ok) return true
+      const images = held.ok ? imagesIn(held.value) : []
+      const copies = yield* context.retention.remoteCopies.confirm(images, [found.value.host])
+      if (held.ok && images.every((image) => copies.has(image))) return true
     }
     const offered = yield* attempt(askHere(context, 'point.follow', { name: vm, holder: self, ids: [id] }))
     if (!offered.ok) return false

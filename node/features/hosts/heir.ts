@@ -1,18 +1,21 @@
 /**
  * Receives the only copy of an image or recovery point from a host of this site that is leaving (hand-over.ts).
  *
- * Invariant: a drained host confirms nothing, so two hosts that leave together do not count on each other.
+ * Invariants: a drained host confirms nothing, so two hosts that leave together do not count on each other. A
+ * confirmation comes from a look at the store that ends during the request, because a copy may be pruned or damaged at
+ * any time after its download.
  */
 import { compareHomes } from '../../../protocols/epoch.ts'
-import type { PeerId } from '../../../protocols/ids.ts'
-import { REPLICAS_KEPT_MAX } from '../../../protocols/limits.ts'
+import type { ImageId, PeerId } from '../../../protocols/ids.ts'
+import { REPLICAS_KEPT_MAX, SITE_PEERS_MAX } from '../../../protocols/limits.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import { type Branch, cancellable, poll, type Routine, spawn, waitFor } from '../../base/routine.ts'
+import { cancellable, type Routine, waitFor } from '../../base/routine.ts'
 import { deltasOf } from '../../drivers/disks.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { homeOf, refusesVms } from '../../state/mesh.ts'
 import { sleepStateOf, whyResting } from '../../state/sleep.ts'
 import { memory } from '../../toolkit/feature.ts'
+import { FollowedWork } from '../../toolkit/followed-work.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { imagesToFetch } from '../points/host/delta-chains.ts'
 import { imagesIn } from '../points/host/holdings.ts'
@@ -20,16 +23,19 @@ import type { Context } from './context.ts'
 
 type Offer = Params<'sleep.inherit'>
 
-/** The time that a request waits for the download before it is answered. It is well within the request's timeout. */
-const ANSWER_MS = 1_000
-
-type Arrival = { readonly id: string; readonly cancellation: AbortController; readonly work: Branch<void> }
-
 /**
  * The downloads in progress, keyed by the leaving host. A host offers one sole copy (an image or recovery point that no
  * other host has) at a time.
  */
-const arrivalsAt = memory(() => new Map<PeerId, Arrival>())
+const arrivalsAt = memory(
+  ({ bugs, ports }: Context) =>
+    new FollowedWork<true>(ports.clock, bugs.runner('the download of a sole copy'), {
+      waitMs: 1_000,
+      freshMs: 0,
+      idleMs: 60_000,
+      max: SITE_PEERS_MAX,
+    }),
+)
 
 /**
  * Downloads the only copy of an image or recovery point, which a leaving host offers. That host repeats its offer until
@@ -43,21 +49,14 @@ export function* takeSoleCopy(context: Context, offer: Offer): Routine<{ isStore
   if (!isLeaving(context, from)) yield* tryToCatchUp(context, 'mesh')
   const away = refusesVms(agreement.mesh.state, self) || whyResting(agreement.site.state, self)
   if (away) refuse({ code: 'USAGE', why: `it ${away}` })
-  if ('point' in what && points.holdings.has(what.point.vm, what.point.id)) return { isStored: true }
-  checkOffer(context, offer)
+  if (!('point' in what && points.holdings.has(what.point.vm, what.point.id))) checkOffer(context, offer)
   const id = 'point' in what ? what.point.id : what.image
-  const arrivals = arrivalsAt(context)
-  let arrival = arrivals.get(from)
-  if (arrival?.id !== id) {
-    arrival?.cancellation.abort()
-    const cancellation = new AbortController()
-    arrival = { id, cancellation, work: yield* spawn(download(context, offer, cancellation.signal)) }
-    arrivals.set(from, arrival)
-  }
-  const outcome = yield* poll(ANSWER_MS, () => arrival.work.outcome)
-  if (outcome === undefined) return { isStored: false }
-  if (arrivals.get(from) === arrival) arrivals.delete(from)
-  return outcome.ok ? { isStored: true } : refuse(outcome.failure)
+  const isStored = yield* arrivalsAt(context).follow(from, id, function* (signal) {
+    const images = yield* download(context, offer, signal)
+    if (yield* context.retention.remoteCopies.holdsAll(images)) return true
+    return refuse({ code: 'USAGE', why: 'its copy is incomplete or is being deleted' })
+  })
+  return { isStored: isStored === true }
 }
 
 const isLeaving = ({ agreement: { mesh, site } }: Context, host: PeerId): boolean =>
@@ -80,16 +79,27 @@ function checkOffer(context: Context, { from, what }: Offer): void {
     refuse({ code: 'PEER_BUSY', peer: 'the heir', what: `points of ${name}` })
 }
 
+/** Downloads what the store lacks of an offer, and returns the images that make up this host's copy. */
 function* download(
   { points: { holdings }, ports, pull, retention }: Context,
   { from, what }: Offer,
   signal: AbortSignal,
-): Routine {
+): Routine<ImageId[]> {
   function* pullImages(images: Parameters<typeof pull>[0]['images']): Routine {
     yield* cancellable(signal, (done) => pull({ images, holders: [from] }, () => {}, done))
   }
-  if (!('point' in what)) return yield* pullImages([what])
+  if (!('point' in what)) {
+    yield* pullImages([what])
+    return [what.image]
+  }
   const { keepMs, point, role } = what
+  // This host may hold the point in another form, with or without deltas. That form is the one to check and repair.
+  const storedImages = (): ImageId[] => imagesIn(holdings.find(point)?.point ?? point)
+  const held = holdings.find(point)
+  if (held !== undefined) {
+    yield* pullImages(imagesToFetch(held.point, undefined))
+    return storedImages()
+  }
   using _use = retention.use(...imagesIn(point))
   yield* pullImages(imagesToFetch(point, holdings.of(point.vm).at(-1)?.point))
   for (const [slot, { bytes }] of point.disks.entries()) {
@@ -99,6 +109,7 @@ function* download(
     if (delta !== undefined)
       yield* waitFor((done) => deltasOf(ports.drivers.disks).accept(delta, bytes, done))
   }
-  if (holdings.has(point.vm, point.id)) return
-  yield* waitFor((done) => holdings.add({ point, role, ...(keepMs !== undefined && { keepMs }) }, done))
+  if (!holdings.has(point.vm, point.id))
+    yield* waitFor((done) => holdings.add({ point, role, ...(keepMs !== undefined && { keepMs }) }, done))
+  return storedImages()
 }

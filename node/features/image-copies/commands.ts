@@ -13,7 +13,6 @@ import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { viewCopies } from '../images/copy-views.ts'
 import { chooseKeepers, keptPin, possibleKeepers, soundKeepers, whyUnable } from '../images/keepers.ts'
 import { searchImage } from '../images/search.ts'
-import { isKeptWhole } from './own-copies.ts'
 import { needsRepair, recentRefusals, subjectOfPin } from './repair.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -35,7 +34,8 @@ export const COPY_COMMANDS = {
       })
     // A complete copy on this host is the first one, so that it is protected while the others are made.
     const self = config.identity.peer
-    const keepers = hosts.includes(self) && (yield* isKeptWhole(context, found.image)) ? [self] : []
+    const isKeeper = hosts.includes(self) && (yield* context.retention.remoteCopies.holdsAll([found.image]))
+    const keepers = isKeeper ? [self] : []
     yield* changeMesh(context, { kind: 'image-pin', ...terms, keepers }, dryRun)
     if (!dryRun) yield* tryToCatchUp(context, 'mesh')
     const pin = { keepers, damaged: [], ...agreement.mesh.state.pins?.[found.image], ...terms }

@@ -41,8 +41,10 @@ export const OWN_COPIES = {
     if (end === undefined) return { isKept: false, doneBytes: fetch.doneBytes }
     // The next request starts a new download, because the copy may be damaged by then.
     fetches.delete(image)
+    // The pin protects the copy of a recorded keeper, which is asked only to confirm or repair it.
+    if (pin.keepers.includes(context.config.identity.peer)) fetch.stop()
     if (!end.ok) refuse(end.failure)
-    return { isKept: yield* isKeptWhole(context, image), doneBytes: pin.bytes }
+    return { isKept: yield* context.retention.remoteCopies.holdsAll([image]), doneBytes: pin.bytes }
   },
 } satisfies Handlers
 
@@ -64,8 +66,9 @@ export const COPY_CHECKS: Loop<Context> = {
   delayMs: 5_000,
   retryMs: 60_000,
   *run(context, image) {
-    const { config, ports } = context
-    if (yield* isKeptWhole(context, image)) stateAt(context).checkedMs.set(image, ports.clock.nowMs())
+    const { config, ports, retention } = context
+    if (yield* retention.remoteCopies.holdsAll([image]))
+      stateAt(context).checkedMs.set(image, ports.clock.nowMs())
     else yield* proposeMesh(context, { kind: 'image-damaged', image, peer: config.identity.peer })
   },
 }
@@ -107,10 +110,4 @@ function startFetch(context: Context, { bytes, image, keepers, site }: MeshPin):
   )
   fetches.set(image, fetch)
   return fetch
-}
-
-/** Returns whether this host has every chunk of the image, synced to its disk. */
-export function* isKeptWhole({ retention }: Context, image: ImageId): Routine<boolean> {
-  const { held } = yield* retention.remoteCopies.answer([image])
-  return held[0] === true
 }

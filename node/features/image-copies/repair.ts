@@ -4,11 +4,13 @@
  *   choose ─▶ ask the new hosts, until each has a complete copy ─▶ record the keepers, which releases surplus copies
  *                └─ a host fails ─▶ choose without it, for a time that doubles with each failure
  *
+ * Before a copy is released, the keepers that stay and that answer look at their stores.
  * The loop sends nothing while the recorded keepers are the chosen ones.
  */
 import { UNATTENDED } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { HOLDERS_TRIED_MAX } from '../../../protocols/limits.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { type MeshPin, pinsOf } from '../../state/mesh-pins.ts'
@@ -18,7 +20,15 @@ import { proposeMesh } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { askToKeep, keepAt, type Keeping, keptRevisions, KEEP_MS } from '../fleets/keepers.ts'
 import { revisionsOf } from '../fleets/revisions.ts'
-import { chooseKeepers, type Kept, keptPin, nextKeepers, soundKeepers } from '../images/keepers.ts'
+import {
+  chooseKeepers,
+  type Kept,
+  keptPin,
+  nextKeepers,
+  soundKeepers,
+  whyUnable,
+  withPresentKeepers,
+} from '../images/keepers.ts'
 import type { Context } from './context.ts'
 
 /** A pin or a fleet's revision, with the two steps in which they differ. */
@@ -53,13 +63,21 @@ export const KEEPERS: Loop<Context> = {
     const current = (): Subject | undefined => subjectsOf(context).find((each) => each.key === key)
     const before = current()
     const fetched = before === undefined ? [] : yield* fetchCopies(context, before)
+    const { confirmed, refusals } = yield* checkStaying(context, current(), fetched)
     // The keepers or the number of copies may have changed while the hosts were asked.
     const subject = current()
     if (subject === undefined) return
-    const keepers = nextKeepers(context, subject, fetched)
+    const chosen = nextKeepers(context, subject, fetched)
+    const mayRelease = chosen.every(
+      (host) => confirmed.includes(host) || whyUnable(context, host) !== undefined,
+    )
+    const keepers = mayRelease ? chosen : withPresentKeepers(context, subject, chosen)
     const damaged = subject.damaged.filter((host) => keepers.includes(host) && !fetched.includes(host))
     if (!isSameSet(keepers, subject.keepers) || !isSameSet(damaged, subject.damaged))
       yield* proposeMesh(context, subject.record(keepers, damaged))
+    const [refusal] = refusals
+    if (refusal !== undefined)
+      refuse({ code: 'USAGE', why: `${refusal.peer} cannot confirm its copy: ${refusal.why}` })
   },
   end: (context) => refusalsAt(context).clear(),
 }
@@ -120,6 +138,24 @@ function* fetchCopies(context: Context, subject: Subject): Routine<PeerId[]> {
     known.set(id, { why, pauseMs, untilMs: context.ports.clock.nowMs() + pauseMs })
   }
   return fetched
+}
+
+/**
+ * Asks the keepers that would stay to confirm their copies, if another keeper would be released. A keeper finds damage
+ * by itself only once an hour. It repairs its copy before it confirms it.
+ */
+function* checkStaying(
+  context: Context,
+  subject: Subject | undefined,
+  fetched: readonly PeerId[],
+): Routine<{ confirmed: readonly PeerId[]; refusals: Keeping['refusals'] }> {
+  const { peers } = context.agreement.mesh.state
+  const staying = subject === undefined ? [] : nextKeepers(context, subject, fetched)
+  const releases = subject?.keepers.some((host) => host in peers && !staying.includes(host))
+  if (subject === undefined || !releases) return { confirmed: fetched, refusals: [] }
+  const asked = staying.filter((host) => !fetched.includes(host) && whyUnable(context, host) === undefined)
+  const answers = yield* subject.keepAt(asked)
+  return { confirmed: [...fetched, ...answers.fetched], refusals: answers.refusals }
 }
 
 const isSameSet = (a: readonly PeerId[], b: readonly PeerId[]): boolean =>

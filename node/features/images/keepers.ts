@@ -5,7 +5,7 @@
  * Invariant: a keeper is released only when it has left the mesh, or when enough other hosts have complete copies.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { LOST_MS } from '../../../protocols/limits.ts'
+import { COPIES_MAX, LOST_MS } from '../../../protocols/limits.ts'
 import { compare } from '../../base/collections.ts'
 import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
 import { hostState, hostStatus, whyNotServing } from '../../observation/host-status.ts'
@@ -19,6 +19,8 @@ import type { Context } from './context.ts'
 
 /** A pinned image or a fleet's revision, with the copies that it needs and has. */
 export type Kept = Pick<MeshPin, 'copies' | 'damaged' | 'image' | 'keepers'> & {
+  /** The most keepers that the mesh's log can record. */
+  readonly keepersMax: number
   /** Returns whether a site, given by id, is trusted with a copy. */
   readonly mayKeep: (site: string) => boolean
   /** Ranks the sites, given by id, that are otherwise equally suitable. The lowest rank is chosen first. */
@@ -28,6 +30,7 @@ export type Kept = Pick<MeshPin, 'copies' | 'damaged' | 'image' | 'keepers'> & {
 /** Describes a pin. The image's own site is chosen first, and limited sites last. */
 export const keptPin = ({ agreement: { mesh } }: Context, pin: MeshPin): Kept => ({
   ...pin,
+  keepersMax: COPIES_MAX,
   mayKeep: (site) => mayKeepPin(mesh.state, pin, site),
   rankOf: (site) => (site === pin.site ? 0 : 1 + Number(isLimited(mesh.state, site))),
 })
@@ -48,13 +51,20 @@ export function chooseKeepers(context: Context, kept: Kept, without: readonly Pe
 }
 
 /**
- * Returns the keepers to record once the hosts `fetched` have complete copies. A keeper whose copy does not count stays
- * until it is replaced, because that copy may be the only one left.
+ * Returns the keepers to record once the hosts `fetched` have complete copies. Until enough copies are sound no keeper
+ * is released, because a copy that does not count may be the only intact one.
  */
 export function nextKeepers(context: Context, kept: Kept, fetched: readonly PeerId[]): PeerId[] {
   const sound = pick(context, kept, [...new Set([...soundKeepers(context, kept), ...fetched])])
-  const present = kept.keepers.filter((host) => host in context.agreement.mesh.state.peers)
-  return [...new Set([...sound, ...present])].slice(0, kept.copies)
+  return sound.length >= kept.copies ? sound : withPresentKeepers(context, kept, sound)
+}
+
+/** Adds the recorded keepers that are still in the mesh. If the log cannot record them all, damaged copies go first. */
+export function withPresentKeepers(context: Context, kept: Kept, hosts: readonly PeerId[]): PeerId[] {
+  const present = kept.keepers
+    .filter((host) => host in context.agreement.mesh.state.peers)
+    .toSorted((a, b) => Number(kept.damaged.includes(a)) - Number(kept.damaged.includes(b)))
+  return [...new Set([...hosts, ...present])].slice(0, kept.keepersMax)
 }
 
 export const soundKeepers = (context: Context, kept: Kept): PeerId[] =>

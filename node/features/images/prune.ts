@@ -15,5 +15,10 @@ export const IMAGE_PRUNING = {
     }
   },
 
-  'image.vouch': ({ retention }, { params }) => retention.remoteCopies.answer(params.images),
+  /** A drained host confirms no copy. It may have handed the image to the asking peer, and be about to leave. */
+  *'image.vouch'({ agreement, config, retention }, { params: { images } }) {
+    const { held } = yield* retention.remoteCopies.answer(images)
+    const isDrained = agreement.mesh.state.peers[config.identity.peer]?.draining === true
+    return { held: held.map((isHeld) => isHeld && !isDrained) }
+  },
 } satisfies Handlers

@@ -80,6 +80,12 @@ export class RemoteCopies {
     return copies
   }
 
+  /** Returns whether this peer has every chunk of these images, synced to its disk. */
+  *holdsAll(images: readonly ImageId[]): Routine<boolean> {
+    const { held } = yield* this.answer(images)
+    return held.every(Boolean)
+  }
+
   /** Tells a peer that wants to delete these images which of them this peer holds, complete and synced to disk. */
   *answer(images: readonly ImageId[]): Routine<{ held: boolean[] }> {
     const { chunks, manifests } = this.#ports

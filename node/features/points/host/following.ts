@@ -8,6 +8,7 @@
  * Invariant: the earlier host deletes a snapshot only after a later host holds it, so two hosts never delete each
  * other's copy.
  */
+import type { DiskState } from '../../../../protocols/disk-state.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { contentOf } from '../../../../protocols/points.ts'
 import { attempt, poll, type Routine, type Runner, waitFor } from '../../../base/routine.ts'
@@ -17,6 +18,7 @@ import type { Pull } from '../../images/store/downloads.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { CapturerPorts } from './capturer.ts'
+import { imagesToFetch } from './delta-chains.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { SNAPSHOTS_MAX } from '../../../../protocols/limits.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
@@ -105,16 +107,26 @@ export class Following {
   /** @returns Whether this host holds the snapshot as its own. */
   *#fetch(vm: VmId, holder: PeerId, id: string): Routine<boolean> {
     const held = this.#holdings.of(vm).find(({ point }) => point.id === id)
-    if (held !== undefined) return held.role === 'own'
+    if (held !== undefined) {
+      if (held.role !== 'own') return false
+      // The earlier host is about to delete its copy, so chunks that this host has lost are fetched first.
+      yield* this.#download(imagesToFetch(held.point, undefined), holder)
+      return this.#holdings.has(vm, id)
+    }
     const named = { name: vm, id }
     const point = yield* ask(this.#ports, holder, 'point.read', named)
     if (point.vm !== vm || point.id !== id) return false
     using _use = this.#ports.use(...imagesIn(point))
-    const wanted = { images: contentOf(point.disks, point), holders: [holder], purpose: 'moves' as const }
-    yield* waitFor((done) => this.#ports.pull(wanted, () => {}, done))
+    yield* this.#download(contentOf(point.disks, point), holder)
     // The snapshot is read again, because an operator may have deleted it during the download.
     yield* ask(this.#ports, holder, 'point.read', named)
     yield* waitFor((done) => this.#holdings.add({ point, role: 'own' }, done))
     return true
+  }
+
+  *#download(images: DiskState, holder: PeerId): Routine {
+    yield* waitFor((done) =>
+      this.#ports.pull({ images, holders: [holder], purpose: 'moves' }, () => {}, done),
+    )
   }
 }

@@ -13,10 +13,18 @@ import { imagesOf } from '../../../../protocols/disk-state.ts'
 import { compareEpochs, compareHomes, printEpoch } from '../../../../protocols/epoch.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
-import { REPLICA_ANSWER_MS, REPLICAS_KEPT_MAX } from '../../../../protocols/limits.ts'
+import { REPLICA_ANSWER_MS, REPLICAS_KEPT_MAX, SITE_VMS_MAX } from '../../../../protocols/limits.ts'
 import { must, refuseIf } from '../../../../protocols/outcome.ts'
 import { type Point, type Step, type VmSettings } from '../../../../protocols/points.ts'
-import { attempt, type Branch, cancellable, type Routine, spawn, waitFor } from '../../../base/routine.ts'
+import {
+  attempt,
+  type Branch,
+  cancellable,
+  type Routine,
+  type Runner,
+  spawn,
+  waitFor,
+} from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import { deltasOf } from '../../../drivers/disks.ts'
@@ -26,6 +34,7 @@ import type { Answer, Params } from '../../../rpc/operations.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import { isWitness } from '../../../state/site.ts'
 import { peerOf } from '../../../../protocols/raft/member.ts'
+import { FollowedWork } from '../../../toolkit/followed-work.ts'
 import { lifetimeMs } from '../../../vm/protection.ts'
 import type { CapturerPorts } from './capturer.ts'
 import { chainsAfter, hasRoomForStep, imagesToFetch } from './delta-chains.ts'
@@ -35,9 +44,10 @@ import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 
 export type ReceiverPorts = Pick<
   CapturerPorts,
-  'chunks' | 'drivers' | 'isDamaged' | 'manifests' | 'mayUseDeltas' | 'use'
+  'chunks' | 'clock' | 'drivers' | 'isDamaged' | 'manifests' | 'mayUseDeltas' | 'use'
 > & {
   readonly events: Events
+  readonly runner: Runner
   readonly agreement: Pick<Agreement, 'mesh' | 'site'>
   readonly pull: Pull
   readonly discard: (images: readonly ImageId[]) => void
@@ -65,6 +75,7 @@ const ABANDONED_MAX = 64
  * disk has lost earlier chunks.
  */
 const CHECK_MS = 15 * 60_000
+const REPAIRS = { waitMs: REPLICA_ANSWER_MS, freshMs: 0, idleMs: CHECK_MS, max: SITE_VMS_MAX }
 
 export class ReplicaReceiver {
   readonly #ports: ReceiverPorts
@@ -75,12 +86,14 @@ export class ReplicaReceiver {
    * they are kept until that point is stored.
    */
   readonly #abandoned = new Map<VmId, ImageId[]>()
+  readonly #repairs: FollowedWork<true>
   readonly #resolver: Resolver
   /** The time at which the chunks of each VM's newest replica were last looked up, on the clock of `uptimeMs`. */
   readonly #checkedMs = new Map<VmId, number>()
 
   constructor(ports: ReceiverPorts, holdings: Holdings, resolver: Resolver) {
     this.#resolver = resolver
+    this.#repairs = new FollowedWork(ports.clock, ports.runner, REPAIRS)
     this.#ports = ports
     this.#holdings = holdings
   }
@@ -92,7 +105,7 @@ export class ReplicaReceiver {
   *offer(offer: Offer, check: Check): Routine<Answer<'replica.offer'>> {
     const { point, step, vm } = offer
     const held = this.#holdings.of(vm).find((each) => each.point.id === point.id)
-    if (held?.role === 'replica') return { isStored: true }
+    if (held?.role === 'replica') return yield* this.#confirm(offer, held.point)
     refuseIf(held === undefined ? this.#refusal(offer) : invalid('a point of another peer'))
     const known = this.#arrivals.get(vm)
     if (known?.point.id !== point.id && known !== undefined && isRunning(known)) {
@@ -133,6 +146,21 @@ export class ReplicaReceiver {
     const placed = site.state.vms[vm]?.epoch
     if (placed !== undefined && compareEpochs(epoch, placed) > 0) return true
     return compareHomes(epoch, homeOf(mesh.state, vm).epoch) > 0
+  }
+
+  /** Answers the repeated offer of a stored replica. Chunks that the store has lost are downloaded again first. */
+  *#confirm({ host }: Offer, point: Point): Routine<Answer<'replica.offer'>> {
+    const { isDamaged, pull } = this.#ports
+    const isWhole = !imagesIn(point).some(isDamaged) && (yield* this.#isWhole(point))
+    if (isWhole) return { isStored: true }
+    const images = imagesToFetch(point, undefined)
+    const isStored = yield* this.#repairs.follow(point.vm, point.id, function* (signal) {
+      yield* cancellable(signal, (done) =>
+        pull({ images, holders: [host], lane: 'replica', purpose: 'replicas' }, () => {}, done),
+      )
+      return true
+    })
+    return { isStored: isStored === true }
   }
 
   /** Returns the newest replica, if the offered deltas could be applied on top of it. */
