@@ -6,10 +6,22 @@ import { imagesFor } from '../../../node/cli/ui/model/image-suggestions.ts'
 import { liveOf } from '../../../node/cli/ui/model/live.ts'
 import { layersOf, lossesOf, type Protection } from '../../../node/cli/ui/model/losses.ts'
 import { wordsOf } from '../../../node/cli/ui/model/orders.ts'
+import { recoverySiteFor } from '../../../node/cli/ui/model/recovery-site.ts'
 import { remedyOf } from '../../../node/cli/ui/model/remedies.ts'
 import { axisFor, momentsOf } from '../../../node/cli/ui/model/timeline.ts'
 import { mayRequest } from '../../../node/cli/ui/setup.ts'
 import { siteView, statusView, vmView } from './support.ts'
+
+test('the console proposes no limited site for a recovery', (t) => {
+  const limited = { operator: [], viewer: [], networks: [] } as never
+  const shop = { name: 'shop', self: false, limited }
+  const office = { name: 'office', self: true }
+  const depot = { name: 'depot', self: false }
+  t.is(recoverySiteFor('office', [office, shop, depot]), 'depot')
+  t.is(recoverySiteFor('office', [office, shop]), undefined)
+  t.is(recoverySiteFor('shop', [depot, office, shop]), 'office')
+  t.is(recoverySiteFor('office', [{ ...shop, self: true }, { ...office, self: false }, depot]), 'depot')
+})
 
 test('only a safe remedy for this peer becomes a button, and it runs the advised line', (t) => {
   const lineOf = (line: string, on = ''): string | undefined => {

@@ -1,6 +1,7 @@
 /** The page of a site: its hosts, VMs, links and witnesses. */
 import { Plus } from 'lucide-preact'
 import { many, measured, percent, rate } from '../../../../endpoints/status/page/phrases.ts'
+import { recoverySiteFor } from '../../model/recovery-site.ts'
 import { ActionButton, ActionMenu, type Offer } from '../parts/actions.tsx'
 import { EventsCard } from '../parts/events.tsx'
 import { ageOf, Card, Heading, Loaded, Meter, Missing, Notice } from '../parts/layout.tsx'
@@ -18,8 +19,7 @@ export function SitePage() {
   const site = mesh().sites.find((each) => each.name === name)
   if (site === undefined) return <Missing what="site" />
   const { missingVoters, outOfSightSince: since } = site
-  // The command needs a destination. The console's own site is the first suggestion, because the operator can reach it.
-  const to = site.self ? mesh().sites.find(({ self }) => !self)?.name : mesh().site
+  const to = recoverySiteFor(name, mesh().sites)
   const recovery: Offer = {
     label: 'Recover elsewhere',
     subject: name,
