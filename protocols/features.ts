@@ -404,7 +404,7 @@ export const FEATURES: readonly Feature[] = [
     level: SAFE_DEFAULTS,
     name: 'safe defaults',
     gates:
-      'a token without a choice of trust founds a limited site; the tokens of an operator end with its rights; field `vm` of `site-give-up`; keys `inherit` and `without` of `protect` in a spec; command `vm-bar` and field `bars` of the mesh group; field `got` of a member of a fleet',
+      'a token without a choice of trust founds a limited site; the tokens of an operator end with its rights; field `vm` of `site-give-up`; keys `inherit` and `without` of `protect` in a spec; command `vm-bar` and field `bars` of the mesh group; field `got` of a member of a fleet; the VMs that a spare has dropped; the former volumes of a recovered site; field `isReplaced` of `peer-remove`',
     until: 'the rules of level 45 apply',
   },
 ]

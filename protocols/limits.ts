@@ -355,6 +355,8 @@ export const HOST_BRIDGES_MAX = 32
 export const HOST_LANS_MAX = 32
 /** The most deleted VMs that a site remembers, so that a late command of a move does not restore one. */
 export const TOMBSTONES_MAX = 1_024
+/** The most deleted or attached volumes that a recovered site remembers, so that no returning host adds one again. */
+export const FORMER_VOLUMES_MAX = 256
 /** The most withdrawn proposals that a site remembers. Each failed restore, creation or drill adds one or two. */
 export const WITHDRAWALS_KEPT = 256
 /** The most join tokens. A token is remembered for a day after it expires, so that a late use is told why it is refused. */
@@ -368,6 +370,8 @@ export const SHELF_TOKENS_MAX = 4_096
 export const DEPUTIES_MAX = 2
 /** The most hosts that wait to be replaced by a spare. Each has its labels in the mesh's state. */
 export const SPARES_MAX = 64
+/** The most VMs whose return is checked after a spare has joined. The mesh's state has their names. */
+export const DROPPED_VMS_MAX = 256
 /** The most viewer tokens. A request to a status endpoint is compared with all of them. */
 export const VIEWER_TOKENS_MAX = 64
 /** The most operators of a mesh. Each peer keeps the whole list, so that it can admit an operator while it is cut off. */

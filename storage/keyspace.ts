@@ -86,6 +86,10 @@ export const KEYSPACE = {
     what: 'on a host with routers: the networks, and the cards that all hosts have announced',
   },
   volume: { prefix: 'volume/', what: 'free volumes whose images this host keeps' },
+  salvaged: {
+    prefix: 'salvaged/',
+    what: 'kept disks whose volumes this host has given back to a recovered log',
+  },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   incomplete: {
     prefix: 'incomplete/',

@@ -113,6 +113,7 @@ export const FEATURES = {
       'token',
       'vm.plan',
     ],
+    isUsed: ({ agreement }) => agreement.mesh.generation > 0,
   },
   monitoring: {
     load: () => import('./monitoring/feature.ts'),

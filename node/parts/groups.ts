@@ -279,7 +279,7 @@ export class Groups {
             ? this.#ports.transport
                 .connected()
                 .filter((peer) => admittedById(mesh.state.peers).get(peer)?.metered !== true)
-            : []),
+            : this.#copiesOfOwnLog()),
         ]
     return [...new Set(sources)]
       .filter(
@@ -288,6 +288,16 @@ export class Groups {
       )
       .filter((id) => group !== mesh.name || this.#deps.network.authority.trusts(id))
       .map((id) => [id, copy !== undefined || mesh.state.peers[id]?.site === site])
+  }
+
+  /**
+   * Returns the peers at other sites with a copy of this site's log, while the site has lost its majority. A host that
+   * was off catches up from them, so that a recovery on that host loses nothing that they have.
+   */
+  #copiesOfOwnLog(): PeerId[] {
+    const { mesh, site } = this.agreement
+    if (this.#deps.network.border.isClosed || site.contact.missing().length === 0) return []
+    return (site.state.copies ?? []).filter((peer) => isTrusted(mesh.state, peer))
   }
 
   #logOf(group: string): Proposed {

@@ -412,7 +412,14 @@ export const PEER_QUESTIONS = {
   'raft.kept': {
     params: z.strictObject({ group: z.string().min(1).max(96) }),
     answer: z.object({
-      log: z.object({ generation: z.number(), index: z.number(), voters: z.array(z.string()) }).optional(),
+      log: z
+        .object({
+          generation: z.number(),
+          index: z.number(),
+          lastIndex: z.number().optional(),
+          voters: z.array(z.string()),
+        })
+        .optional(),
     }),
     askers: 'mesh',
   },

@@ -74,7 +74,7 @@ import { meshPins } from './mesh-pins.ts'
 import { projects } from './projects.ts'
 import { recoveryKey, successor } from './recovery-key.ts'
 import { rights } from './rights.ts'
-import { spareFields, spares } from './spares.ts'
+import { dropped, spareFields, spares } from './spares.ts'
 
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
@@ -217,6 +217,7 @@ const stateShape = record({
         isReplaced: since(UNATTENDED, optional(boolean)),
         isStolen: since(WAYS_BACK, optional(boolean)),
         labels: formerLabels,
+        dropped,
       }),
       REMOVED_MAX,
     ),

@@ -57,6 +57,10 @@ export const generationOf = ({ recovery: found }: Recovering): number => found?.
 const UNKNOWN_HOSTS = { backup: '*', file: '**' } as const
 export const isUnknownHost = (host: PeerId): boolean => host.startsWith(UNKNOWN_HOSTS.backup)
 
+/** Whether this generation, or one that it continues, was restored from a saved snapshot. */
+export const isFromFile = ({ recovery: found }: Recovering): boolean =>
+  found?.unheard[UNKNOWN_HOSTS.file] === true
+
 /** Whether a member began this generation from a backup. */
 export const isFromBackup = ({ recovery: found }: Recovering, member: string): boolean =>
   found?.by === member && found.unheard[UNKNOWN_HOSTS.backup] === true

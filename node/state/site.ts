@@ -23,6 +23,7 @@ import {
   SITE_FAILOVER,
   SITE_RIGHTS,
   WAYS_BACK,
+  SAFE_DEFAULTS,
 } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
@@ -39,6 +40,7 @@ import {
   VOLUME_RECORDS_MAX,
   DEVICE_TEXT_MAX,
   HOST_DEVICES_MAX,
+  FORMER_VOLUMES_MAX,
   WITHDRAWALS_KEPT,
 } from '../../protocols/limits.ts'
 import {
@@ -251,6 +253,11 @@ const stateShape = record({
   pool: since(NETWORKS, optional(pool)),
   fleets: since(FLEETS, optional(siteFleets)),
   volumes: since(RUNTIMES, optional(list(volumeRecord, VOLUME_RECORDS_MAX))),
+  /** The volumes that were deleted or attached since the log's first recovery, the oldest first, each with its last stored image. */
+  formerVolumes: since(
+    SAFE_DEFAULTS,
+    optional(list(record({ name, generation, image: optional(imageId) }), FORMER_VOLUMES_MAX)),
+  ),
   /**
    * The `origin` ids of the restores, failovers and creations from recovery points that their proposers have withdrawn,
    * the oldest first (site-commands/withdrawals.ts).

@@ -7,9 +7,16 @@
  * A host that joins a site without hosts on a plain token has such a record too, from `joined` on. It takes over the
  * site's log, and no VM.
  */
-import { EARLY_STARTS, WAYS_BACK } from '../../protocols/features.ts'
-import { peerId, ulid, vmId } from '../../protocols/ids.ts'
-import { FLEET_COUNT_MAX, FLEETS_MAX, LABELS_MAX, SITE_VMS_MAX, SPARES_MAX } from '../../protocols/limits.ts'
+import { EARLY_STARTS, SAFE_DEFAULTS, WAYS_BACK } from '../../protocols/features.ts'
+import { name, peerId, ulid, vmId } from '../../protocols/ids.ts'
+import {
+  DROPPED_VMS_MAX,
+  FLEET_COUNT_MAX,
+  FLEETS_MAX,
+  LABELS_MAX,
+  SITE_VMS_MAX,
+  SPARES_MAX,
+} from '../../protocols/limits.ts'
 import {
   boolean,
   dictionary,
@@ -21,6 +28,16 @@ import {
   since,
   text,
 } from '../../protocols/shape.ts'
+import { generation } from './recovery.ts'
+
+const namedVm = record({ id: vmId, name })
+export type NamedVm = Of<typeof namedVm>
+/** A dropped VM with the names of its site and of its replaced host. */
+export type DroppedVm = NamedVm & { readonly site: string; readonly host: string; readonly atMs: number }
+const namedVms = list(namedVm, DROPPED_VMS_MAX)
+
+/** The VMs that were in no log when the replacement of their host ended, and the time of that end. */
+export const dropped = since(SAFE_DEFAULTS, optional(record({ vms: namedVms, atMs: integer(0, 2 ** 48) })))
 
 export const spareFields = {
   host: peerId,
@@ -37,6 +54,8 @@ export const spareFields = {
   forks: since(WAYS_BACK, optional(list(vmId, SITE_VMS_MAX))),
   /** Whether the VMs start while their disks are still being downloaded. */
   early: since(EARLY_STARTS, optional(boolean)),
+  /** The dead host's VMs, and the newest copy of the site's log, at the time when the spare was ordered. */
+  expected: since(SAFE_DEFAULTS, optional(record({ vms: namedVms, generation, index: integer(0, 2 ** 52) }))),
 }
 
 /**

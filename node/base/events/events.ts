@@ -377,6 +377,12 @@ export const EVENTS = {
     ({ generation, group, host }) =>
       `a recovery has started generation ${generation} of ${group}, without ${host}`,
   ),
+  'removal-not-repeated': row<{ group: string; why: string }>(
+    'warn',
+    'recovered',
+    'group',
+    ({ group, why }) => `the recovery of ${group} has lost a removal, which this peer cannot repeat: ${why}`,
+  ),
   'vm-claimed': row<Vm>(
     'info',
     'claimed',

@@ -7,6 +7,7 @@
  *   lost       what only other members had. It ends no grant: hosts present their grants to the new generation, and the
  *              highest epoch wins (node/state/recovery.ts)
  *   revoked    open join tokens, because one may have been used in a lost entry
+ *   removed    the members of a restored snapshot that this member's own log has removed since
  *
  * Invariant: generation, first index and member id of the new log were never used before, not even by a lost log or by
  * another recovery of the same group.
@@ -37,6 +38,7 @@ import { type Identity, replacedIn } from '../../../storage/records.ts'
 import type { SnapshotFile } from '../../../storage/snapshot-file.ts'
 import type { Op } from '../../../storage/store.ts'
 import { voidTrials } from '../../state/released/unversioned-records.ts'
+import { lostRemovals } from '../../state/lost-removals.ts'
 import { MESH } from '../../state/mesh-machine.ts'
 import { SITE } from '../../state/site-machine.ts'
 import { type MeshState, peersOfSite, revokeOpenTokens, siteOfGroup } from '../../state/mesh.ts'
@@ -172,11 +174,24 @@ export function newGeneration(
 ): NewGeneration {
   const from =
     kind === 'restore' ? 'file' : isQuarantined && isFromBackup(store, group) ? 'backup' : undefined
+  if (kind === 'restore' && group === MESH_GROUP) repeatRemovals(store, identity.peer, log.envelope)
   const { first, owner } = firstLogAfter(group, identity, log, { mesh, floor, from }, dice)
   const quarantine = isQuarantined ? [] : quarantineOps(store, group, reasonFor(kind, owner, log, wallMs))
   const ops = [...quarantine, ...initialOps(group, owner, first)]
   const lost = votersOf(log.configuration).filter((each) => each !== log.owner?.member)
   return { ...owner, index: first.snapshot.index, lost, ops }
+}
+
+/** Applies this peer's knowledge of removals to a snapshot of the mesh's log, before any removed peer can connect. */
+function repeatRemovals(store: Recoverable, self: PeerId, { clockMs, level, state }: Envelope<State>): void {
+  for (const view of [store, quarantineView(store, MESH_GROUP)]) {
+    const own = ifUndamaged(() => survivingLog(view, MESH_GROUP)) ?? salvagedLog(view, MESH_GROUP)
+    if (own === undefined || own.index === 0) continue
+    const known = { state: own.envelope.state as MeshState, clockMs: own.envelope.clockMs }
+    for (const command of lostRemovals(known, { state: state as MeshState, level }, self))
+      MESH.apply(state as MeshState, command, level, clockMs)
+    return
+  }
 }
 
 /** Starts a new generation like `newGeneration`, but in a running peer, whose current log is `held`. */

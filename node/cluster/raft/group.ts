@@ -92,6 +92,8 @@ export class Group<State, Command> {
   readonly #events: GroupEvents<Command>
   readonly #requests: PendingRequests
   readonly #state: AppliedState<State, Command>
+  /** The state of the last log that another generation has replaced since this peer started. */
+  replaced: { readonly state: State; readonly clockMs: number } | undefined
   /** The newest rival that was heard since this peer started: another generation that was started from the same log. */
   rival: { readonly generation: number; readonly member: MemberId } | undefined
   readonly #lower = new LowerGeneration()
@@ -475,6 +477,7 @@ export class Group<State, Command> {
   }
 
   #replaceLog(found: Opened): void {
+    if (this.appliedIndex > 0) this.replaced = this.#state.envelope
     this.#state.restore(found.recovered.snapshot)
     this.#log = this.#drive(found)
     const isAside = found.how === 'quarantined'

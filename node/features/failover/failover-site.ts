@@ -10,6 +10,7 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
+import { newestFirst } from '../../../protocols/raft/newest-log.ts'
 import { attempt, parallel, poll, type Routine, sleep, within } from '../../base/routine.ts'
 import { successorLog } from '../../cluster/data-folder/recover.ts'
 import type { AnyGroup } from '../../cluster/raft/managed-group.ts'
@@ -22,6 +23,7 @@ import { catchUp } from '../../toolkit/logs.ts'
 import { connectedOf, isHostLost, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { isLostAtHost } from '../vms/list.ts'
+import { findHolders } from '../mesh/log-holders.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The answer of one peer of the VM's site to `failover.check`. */
@@ -33,6 +35,8 @@ export const CHECK_MS = 15_000
 const LEAD_MS = 12_000
 /** Voters that reach each other elect a leader within this time. */
 const ELECTION_MS = 5_000
+/** The time that a surviving host gets to fetch the entries that it has missed. */
+const CATCH_UP_MS = 10_000
 const READ_AGAIN_MS = 250
 
 export const FAILOVER_SITE = {
@@ -66,7 +70,8 @@ export const FAILOVER_SITE = {
     if (read.ok) return {}
     if (vm === undefined || !mayRecover(context, vm.host) || !isHostLost(context, vm.host))
       refuse(read.failure)
-    recoverWithout(context, site, uniqueNameOf(context, vm.host))
+    yield* awaitNewestLog(context)
+    if (mayRecover(context, vm.host)) recoverWithout(context, site, uniqueNameOf(context, vm.host))
     const isWritable = (): boolean => site.role === 'leader' && !isUnheard(site.state, config.identity.peer)
     if (yield* poll(LEAD_MS, isWritable)) return {}
     refuse({ code: 'NO_LEADER', group: site.name, afterMs: LEAD_MS })
@@ -83,6 +88,28 @@ export function recoverWithout(context: Context, log: AnyGroup, lost: string): v
   log.recover((owner, held) => successorLog(log.name, config.identity, owner, held, terms, ports.dice))
   const generation = printGeneration(log.generation)
   ports.events.record('log-recovered', { group: log.name, generation, host: lost })
+}
+
+/**
+ * Waits until this peer's log of its site is as new as the copies at other sites, from which a host without a leader
+ * catches up. A site with signers takes no other site's word for its log.
+ */
+function* awaitNewestLog(context: Context): Routine {
+  const { agreement, border } = context
+  const { site } = agreement
+  if (border.isClosed) return
+  const [newest] = (yield* findHolders(context, site.name)).holders
+  if (newest === undefined) return
+  const committed = { generation: newest.generation, index: newest.index }
+  const isCaughtUp = (): boolean =>
+    newestFirst({ generation: site.generation, index: site.appliedIndex }, committed) <= 0
+  if (yield* poll(CATCH_UP_MS, isCaughtUp)) return
+  const holder = uniqueNameOf(context, newest.peer)
+  refuse({
+    code: 'USAGE',
+    why: `${holder} has a newer copy of the site's log than the surviving host`,
+    next: `godwit raft recover --group ${site.name} on ${holder}, with that peer stopped; then the same command`,
+  })
 }
 
 /**
@@ -118,7 +145,7 @@ export function* askHomePeers(
 }
 
 /**
- * Returns the peer with the newest log, if the site has no majority without `lost`. All other peers must have answered,
+ * Returns the host that can recover the site's log, if the site has no majority without `lost`. All other peers must have answered,
  * because a silent peer may know of other voters.
  */
 export function survivorOf(
@@ -130,6 +157,7 @@ export function survivorOf(
   const isHeard = (peer: PeerId): boolean => peer === lost || homes.some((home) => home.peer === peer)
   if (homes.some(({ isWritable }) => isWritable) || !peersOfSite(agreement.mesh.state, site).every(isHeard))
     return undefined
+  // Several hosts qualify only if the lost host was the single voter. Each then catches up before it recovers the log.
   return homes
     .filter(({ recoversFrom }) => recoversFrom !== undefined)
     .toSorted((a, b) => (b.recoversFrom ?? 0) - (a.recoversFrom ?? 0))[0]

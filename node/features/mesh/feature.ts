@@ -6,6 +6,7 @@ import type { Feature } from '../../toolkit/feature.ts'
 import { CUTS } from './cuts.ts'
 import { DIAL_BACKS } from './dial-back.ts'
 import { JOIN_TOKENS } from './join-tokens.ts'
+import { LOST_REMOVALS } from './lost-removals.ts'
 import { OPERATORS } from './operators.ts'
 import { SITE_OVERDRAFT } from './overdraw.ts'
 import { RAFT } from './raft-handlers.ts'
@@ -34,4 +35,5 @@ export const FEATURE = {
     ...LINKS,
     ...VIEWS,
   },
+  loops: [LOST_REMOVALS],
 } satisfies Feature<Context>

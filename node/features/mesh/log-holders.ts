@@ -6,6 +6,7 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
+import { newestFirst } from '../../../protocols/raft/newest-log.ts'
 import { compare } from '../../base/collections.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -21,16 +22,19 @@ export const LOG_HOLDERS = {
   'raft.kept'({ agreement, copies }, { params: { group } }) {
     const log = group === agreement.siteGroup ? agreement.site : copies.get(group)
     if (log === undefined) return {}
-    const voters = votersOf(log.status().configuration).map(peerOf)
-    if (log.appliedIndex > 0) return { log: { generation: log.generation, index: log.appliedIndex, voters } }
+    const { appliedIndex: index, generation } = log
+    const { configuration, lastIndex } = log.status()
+    const voters = votersOf(configuration).map(peerOf)
+    if (index > 0) return { log: { generation, index, lastIndex, voters } }
     // A log with voters must not be reported as empty: this peer is starting, or has just founded the group.
     return voters.length === 0 ? {} : refuse({ code: 'NO_LEADER', group, afterMs: 0 })
   },
 } satisfies Handlers
 
 /**
- * Returns the peers that store a group's log, the peer with the newest log first. The order is the same on every peer.
- * A peer of an older release does not know the request, and counts as silent.
+ * Returns the peers that store a group's log, the peer with the newest log first. Among equal logs a host of the
+ * group's site comes first. The order is the same on every peer. A peer of an older release does not know the request,
+ * and counts as silent.
  */
 export function* findHolders(
   context: Context,
@@ -42,8 +46,10 @@ export function* findHolders(
     if (answer.ok) answers.set(peer, answer.value)
   })
   const holders = [...answers].flatMap(([peer, { log }]) => (log ? { ...log, peer } : []))
-  holders.sort((a, b) => b.generation - a.generation || b.index - a.index || compare(a.peer, b.peer))
-  const silent = Object.keys(context.agreement.mesh.state.peers).filter((peer) => !answers.has(peer))
+  const { state } = context.agreement.mesh
+  const isFar = ({ peer }: LogHolder): number => Number(state.peers[peer]?.site !== siteOfGroup(state, group))
+  holders.sort((a, b) => newestFirst(a, b) || isFar(a) - isFar(b) || compare(a.peer, b.peer))
+  const silent = Object.keys(state.peers).filter((peer) => !answers.has(peer))
   return { holders, silent }
 }
 

@@ -10,6 +10,7 @@ import { membersOf, votersOf } from '../../../protocols/raft/configuration.ts'
 import { firstIndex } from '../../../protocols/raft/genesis.ts'
 import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
 import { isQuorum } from '../../../protocols/raft/quorum.ts'
+import { newestFirst } from '../../../protocols/raft/newest-log.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
 import { encodeSnapshotFile } from '../../../storage/snapshot-file.ts'
 import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'
@@ -175,7 +176,8 @@ function withProgressOfCopies(context: Context, members: readonly HealthView[]):
 }
 
 function recoveryAt(context: Context, group: string, holders: readonly LogHolder[]): string {
-  const names = holders.map(({ peer }) => uniqueNameOf(context, peer)).join(' or ')
+  const newest = holders.filter((each) => newestFirst(each, holders[0] ?? each) === 0)
+  const names = newest.map(({ peer }) => uniqueNameOf(context, peer)).join(' or ')
   return `the same command when it is back. If it is lost for good, on ${names}, with that peer stopped: godwit raft recover --group ${group}`
 }
 

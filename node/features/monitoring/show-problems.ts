@@ -20,6 +20,7 @@ import { showVms } from '../vms/list.ts'
 import { whyNotInherited } from '../vms/own-rule.ts'
 import { findLostVolumes } from '../volumes/views.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
+import { droppedVms } from './problems/dropped-vms.ts'
 import { findSharedPorts } from './problems/ingress-rows.ts'
 import { findMissedRules } from './problems/missed-rules.ts'
 import { findOverdueTakeovers } from './problems/overdue-takeovers.ts'
@@ -69,6 +70,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   recovered: recoveredVms(context),
   unconfirmed: unconfirmedHosts(context),
   ...leftByRemovals(context),
+  dropped: droppedVms(context.agreement.mesh.state),
   breaches,
   missedRules: findMissedRules(
     context.agreement.mesh.state,

@@ -5,6 +5,7 @@
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { hashOf } from '../../../protocols/rendezvous.ts'
+import { newestFirst } from '../../../protocols/raft/newest-log.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
@@ -120,9 +121,7 @@ function* readNewestLogCopy(context: Context, { site, vm }: Target): Routine<See
     const answers = yield* parallel(peers.splice(0, PEERS_AT_ONCE), (peer) =>
       attempt(ask(context, peer, 'queue.seen', { site: site.name, vm }, { timeoutMs: ANSWER_MS })),
     )
-    const [newest] = answers
-      .flatMap((each) => (each.ok ? [each.value] : []))
-      .sort((a, b) => b.generation - a.generation || b.index - a.index)
+    const [newest] = answers.flatMap((each) => (each.ok ? [each.value] : [])).sort(newestFirst)
     if (newest !== undefined) return newest
   }
   refuse({ code: 'NEVER_SEEN', site: site.name })

@@ -36,7 +36,7 @@ import { readManifest } from '../images/store/stored-chunks.ts'
 import type { Holding, Holdings } from '../points/host/holdings.ts'
 import type { Vms } from '../../reconcile/vms.ts'
 import { isRemoved, refusesVms } from '../../state/mesh.ts'
-import { isWitness, type SiteVm } from '../../state/site.ts'
+import { deletedUnder, isWitness, type SiteVm } from '../../state/site.ts'
 import { isResting } from '../../state/sleep.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import {
@@ -51,6 +51,7 @@ import {
 import { diskIn, GAP, isGap, type SlottedDisk } from '../../vm/disk-slots.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { volumeDisk } from '../../vm/volume-disks.ts'
+import { SalvageMarks } from './salvage-marks.ts'
 import { Shelf, type Shelved } from './shelf.ts'
 import type { Loop, Rest } from '../../toolkit/loops.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -61,7 +62,7 @@ type Ports = {
   readonly clock: Clock
   readonly drivers: Pick<Drivers, 'disks'>
   readonly events: Events
-  readonly holdings: Pick<Holdings, 'add' | 'of' | 'ofCopies'>
+  readonly holdings: Pick<Holdings, 'of' | 'ofCopies'>
   readonly manifests: ManifestStore
   readonly store: Store
   readonly vms: Vms
@@ -111,11 +112,13 @@ export class HostVolumes {
   readonly busy = new Set<string>()
   readonly #ports: Ports
   readonly #shelf: Shelf
+  readonly #salvaged: SalvageMarks
   readonly #failures = new Map<string, { count: number; untilMs: number; why: string }>()
 
   constructor(ports: Ports) {
     this.#ports = ports
     this.#shelf = new Shelf(ports.store)
+    this.#salvaged = new SalvageMarks(ports.store)
   }
 
   references(): Reference[] {
@@ -264,24 +267,27 @@ export class HostVolumes {
   #forKept(kept: Holding): Chore[] {
     const { point } = kept
     const vm = this.#ports.agreement.site.state.vms[point.vm]
-    if (kept.isSalvaged === true || vm === undefined) return []
+    if (vm === undefined || this.#salvaged.has(point)) return []
     const generation = point.epoch[2]
     if (compareHomes(vm.epoch, point.epoch) !== 0 || vm.epoch[2] === generation) return []
     const [first] = volumesOf(point)
-    return first === undefined ? [] : [[first.volume, () => this.#salvage(kept, generation)]]
+    return first === undefined ? [] : [[first.volume, () => this.#salvage(kept, vm.epoch[2])]]
   }
 
-  *#salvage(kept: Holding, generation: number): Routine {
-    const { agreement, catchUp, holdings } = this.#ports
-    const { point } = kept
+  /** @param since The generation of the log that has taken the VM from this host. */
+  *#salvage({ isSalvaged, point }: Holding, since: number): Routine {
+    const { agreement, catchUp } = this.#ports
+    const { site } = agreement
     yield* catchUp()
-    for (const held of volumesOf(point)) {
+    const isKnown = (volume: string): boolean =>
+      isTaken(site.state, volume) ||
+      (site.state.formerVolumes ?? []).some(({ generation, name }) => name === volume && generation >= since)
+    for (const held of isSalvaged ? [] : volumesOf(point)) {
       const content = point.disks[volumeDisk(specOf(point), held.volume)?.slot ?? -1]
-      if (!content || isGap(content) || isTaken(agreement.site.state, held.volume)) continue
-      yield* this.#shelve(recordFrom(point, held), content, { generation })
+      if (!content || isGap(content) || isKnown(held.volume)) continue
+      yield* this.#shelve(recordFrom(point, held), content, { generation: point.epoch[2] })
     }
-    if (holdings.of(point.vm).includes(kept))
-      yield* waitFor((done) => holdings.add({ ...kept, isSalvaged: true }, done))
+    yield* this.#salvaged.add(point, (vm) => deletedUnder(site.state, vm) !== undefined)
   }
 
   /**
@@ -422,10 +428,12 @@ export class HostVolumes {
     yield* catchUp()
     if (this.#isNeeded(item)) return
     const { generation, state } = agreement.site
+    const isNamesake = (name: string): boolean => name.startsWith(volume.name.slice(0, 50))
     const isKnown =
       volumeIn(holderOf(state, volume.name), volume.name)?.source?.image === image ||
-      state.volumes?.some(
-        ({ content, name }) => content?.image === image && name.startsWith(volume.name.slice(0, 50)),
+      state.volumes?.some(({ content, name }) => content?.image === image && isNamesake(name)) ||
+      state.formerVolumes?.some(
+        (each) => each.image === image && isNamesake(each.name) && each.generation > item.generation,
       )
     // A spare copy of another host's volume is never added to a recovered log: its volume may have been attached or
     // deleted while this host was away.

@@ -3,7 +3,7 @@
  * spare replaces a host (peer-questions.ts).
  */
 import { z } from 'zod'
-import { LABELS_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
+import { DROPPED_VMS_MAX, LABELS_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { createdToken, early, flag, named, remoteBytes, type Rows, sponsor, VM_ID } from './row.ts'
 
 const DAY_MS = 86_400_000
@@ -58,7 +58,14 @@ export const SPARE_QUESTIONS = {
    * confirmed the answer.
    */
   'spare.survey': {
-    params: atSite.extend({ host: word }),
+    params: atSite.extend({
+      host: word,
+      /** VMs that the site should have. The answer lists in `unknown` those of which its log has no trace. */
+      sought: z
+        .array(z.object({ id: z.string().regex(VM_ID), name: word }))
+        .max(DROPPED_VMS_MAX)
+        .optional(),
+    }),
     answer: z.object({
       isLed: z.boolean(),
       labels: z.record(word, word).refine((all) => Object.keys(all).length <= LABELS_MAX),
@@ -74,6 +81,7 @@ export const SPARE_QUESTIONS = {
         )
         .max(SITE_VMS_MAX),
       volumes: z.array(word),
+      unknown: z.array(z.string()).max(DROPPED_VMS_MAX).optional(),
     }),
     askers: 'mesh',
   },

@@ -37,7 +37,7 @@ import { rights } from '../rights.ts'
 import { foundsLimited, limitsOfNewSite } from '../site-rights.ts'
 import { sponsorOf } from '../sponsors.ts'
 import { removedSiteOf } from '../site-removal.ts'
-import { spareFields } from '../spares.ts'
+import { dropped, spareFields } from '../spares.ts'
 import { remove } from './peers.ts'
 
 export type Admission = { site: string; founder: boolean; mesh: string }
@@ -153,13 +153,15 @@ export const ADMISSIONS = {
    * Deletes the record of a spare host. `peer` is the spare that has finished replacing its host. Without `peer`, the
    * spare's join token must be unused, and is revoked.
    */
-  'spare-end': meshRow({ id: ulid, peer: optional(peerId) })({
+  'spare-end': meshRow({ id: ulid, peer: optional(peerId), dropped })({
     level: UNATTENDED,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply({ spares = {}, tokens }, { id, peer }) {
+    apply({ removed, spares = {}, tokens }, { dropped: lost, id, peer }) {
       if (spares[id]?.peer !== peer)
         return failed({ code: 'STALE', what: 'the spare', expected: 'unchanged', found: 'changed' })
+      const host = removed?.[spares[id]?.host ?? '']
+      if (host !== undefined && lost !== undefined) host.dropped = lost
       delete spares[id]
       if (tokens[id]?.state === 'open') tokens[id].state = 'revoked'
       return ok(undefined)

@@ -6,6 +6,7 @@ import {
   QUIET,
   REMOVED_TOKENS,
   REMOVERS,
+  SAFE_DEFAULTS,
   SITE_REMOVALS,
   SITE_RIGHTS,
   PLACEMENT,
@@ -123,12 +124,14 @@ export const PEERS = {
      */
     stolenMs: since(SITE_RIGHTS, optional(wallMs)),
     labels: formerLabels,
+    /** Whether a spare has replaced the peer, in entries that a recovery has lost (../lost-removals.ts). */
+    isReplaced: since(SAFE_DEFAULTS, optional(boolean)),
   })({
     by: { role: 'operator', allows: ({ by }, { from }) => (by ?? from) === from },
     uncommitted: 'dropped',
     apply(
       state,
-      { peer: id, nowMs: atMs, orphans, by, revokes = false, idle = false, stolenMs, labels },
+      { peer: id, nowMs: atMs, orphans, by, revokes = false, idle = false, stolenMs, labels, isReplaced },
       { level },
     ) {
       const peer = state.peers[id]
@@ -163,6 +166,7 @@ export const PEERS = {
             orphans: each === id ? orphans : 0,
             ...(by !== undefined && { by }),
             ...(each === id && labels && { labels }),
+            ...(each === id && isReplaced && { isReplaced }),
           },
           level,
         )

@@ -1,14 +1,15 @@
 /** Commands about volumes (../volumes.ts), and the names of volumes that come with the disks of a VM. */
 import { epoch } from '../../../protocols/epoch.ts'
-import { RUNTIMES } from '../../../protocols/features.ts'
+import { RUNTIMES, SAFE_DEFAULTS } from '../../../protocols/features.ts'
 import { imageId, name, peerId, vmId } from '../../../protocols/ids.ts'
-import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { FORMER_VOLUMES_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { optional } from '../../../protocols/shape.ts'
 import { type AnyRow, type At, siteRow } from '../commands.ts'
 import { inProject } from '../projects.ts'
 import { HOST, itself, OPERATOR } from '../proposers.ts'
 import { overQuota } from '../quotas.ts'
+import { generationOf } from '../recovery.ts'
 import type { SiteState } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { volumeRecord } from '../volume-record.ts'
@@ -56,6 +57,7 @@ export const VOLUME_COMMANDS = {
       if (!vm && !recordNamed(state, name)) return failed({ code: 'NOT_FOUND', what: 'volume', name })
       if (vm && !isLeaving(vm, name)) return failed(refusal(name, 'held', vm.name))
       if (vm?.move) return busy(vm)
+      noteFormer(state, name, at)
       if (vm) changeRecord(state, vm, { spec: renamedIn(vm, name, undefined) }, at)
       return recorded(state, name, undefined)
     },
@@ -66,11 +68,13 @@ export const VOLUME_COMMANDS = {
     level: RUNTIMES,
     by: HOST,
     uncommitted: 'dropped',
-    apply(state, { name, ...command }) {
+    apply(state, { name, ...command }, at) {
       const vm = state.vms[command.vm]
       const isSame =
         vm && hasEpoch(vm, command.epoch) && recordNamed(state, name)?.content?.image === command.image
-      return isSame && volumeIn(vm, name) ? recorded(state, name, undefined) : changed(name)
+      if (!isSame || !volumeIn(vm, name)) return changed(name)
+      noteFormer(state, name, at)
+      return recorded(state, name, undefined)
     },
   }),
 
@@ -125,6 +129,18 @@ export const VOLUME_COMMANDS = {
       return refused ? failed(refused) : recorded(state, name, { ...volume, name, host })
     },
   }),
+}
+
+/**
+ * Remembers in a recovered log that a volume is deleted, or that its stored image ends with an attachment. A host that
+ * has missed the recovery would otherwise take its own copy for a volume that the log has lost.
+ */
+function noteFormer(state: SiteState, name: string, { level }: At): void {
+  const generation = generationOf(state)
+  if (generation === 0 || level < SAFE_DEFAULTS) return
+  const image = recordNamed(state, name)?.content?.image
+  const former = { name, generation, ...(image && { image }) }
+  state.formerVolumes = [...(state.formerVolumes ?? []), former].slice(-FORMER_VOLUMES_MAX)
 }
 
 function recorded(...change: Parameters<typeof setRecord>): Outcome<undefined> {

@@ -28,6 +28,7 @@ import {
   factsOf,
   holdersOf,
   inOrderOfTrust,
+  newestLogFirst,
   type OtherLog,
   otherLogs,
   shortId,
@@ -106,7 +107,7 @@ export function planSuccessor(
 
   const [copy] = [...callers.siteLogs]
     .flatMap(([caller, sent]) => (caller in state.peers && isTrusted(state, caller) ? sent : []))
-    .toSorted((a, b) => b.generation - a.generation || b.log.index - a.log.index)
+    .toSorted(newestLogFirst)
   const vms = Object.values((copy?.log.envelope.state as SiteState | undefined)?.vms ?? {})
   state.sites = including(state.sites, site)
   state.peers = including(state.peers, { id: peer, name: peerName, site: site.id, addresses: [...addresses] })

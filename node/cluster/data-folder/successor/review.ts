@@ -5,6 +5,7 @@
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { many } from '../../../../protocols/plural.ts'
 import { digestOf } from '../../../../protocols/signatures.ts'
+import { newestFirst } from '../../../../protocols/raft/newest-log.ts'
 import { listed } from '../../../base/text.ts'
 import { fleetsOf } from '../../../state/mesh-fleets.ts'
 import { type MeshState, peersOfSite } from '../../../state/mesh.ts'
@@ -24,8 +25,14 @@ const LISTEN_MS_MIN = 40_000
 
 /** Orders the versions: the one that most sites have sent comes first, and the newest among equals. */
 export const inOrderOfTrust = (versions: readonly Version[]): Version[] =>
-  versions.toSorted(
-    (a, b) => sitesOf(b).size - sitesOf(a).size || b.generation - a.generation || b.log.index - a.log.index,
+  versions.toSorted((a, b) => sitesOf(b).size - sitesOf(a).size || newestLogFirst(a, b))
+
+type Sent = { readonly generation: number; readonly log: { readonly index: number } }
+
+export const newestLogFirst = (a: Sent, b: Sent): number =>
+  newestFirst(
+    { generation: a.generation, index: a.log.index },
+    { generation: b.generation, index: b.log.index },
   )
 
 const sitesOf = ({ holders, state }: Version): Set<string | undefined> =>

@@ -13,6 +13,7 @@ import { refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import { votersOf } from '../../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../../protocols/raft/member.ts'
 import { isQuorum } from '../../../../protocols/raft/quorum.ts'
+import { newestFirst } from '../../../../protocols/raft/newest-log.ts'
 import { compare } from '../../../base/collections.ts'
 import { attempt, type Routine, sleep } from '../../../base/routine.ts'
 import type { MeshLog, MeshRecovery } from '../../../rpc/operations/lost-site.ts'
@@ -66,7 +67,7 @@ export function planMesh(
   if (heir === undefined) return { failure }
   const unheard = [...logs].filter(([each, log]) => {
     if (!isTrusted(state, each)) return false
-    return log === undefined || newestFirst(log, logs.get(heir) ?? log) < 0
+    return log === undefined || newestMeshFirst(log, logs.get(heir) ?? log) < 0
   })
   const closed = Object.values(state.sites).filter(
     ({ id }) => namesSigners(state, id) && id !== state.peers[heir]?.site,
@@ -131,7 +132,7 @@ function heirOf(context: Context, logs: MeshLogs): PeerId | undefined {
   const isFar = (peer: PeerId): number => Number(state.peers[peer]?.site !== context.config.identity.site)
   const trusted = [...logs]
     .flatMap(([peer, log]) => (log && isTrusted(state, peer) ? { ...log, peer } : []))
-    .toSorted((a, b) => newestFirst(a, b) || isFar(a.peer) - isFar(b.peer) || compare(a.peer, b.peer))
+    .toSorted((a, b) => newestMeshFirst(a, b) || isFar(a.peer) - isFar(b.peer) || compare(a.peer, b.peer))
   // If the newest log has a majority without the lost site, this peer is merely behind.
   if (whyLimited(context) !== undefined || trusted[0]?.needsSite !== true) return undefined
   const isClosed = namesSigners(state, context.config.identity.site)
@@ -140,8 +141,8 @@ function heirOf(context: Context, logs: MeshLogs): PeerId | undefined {
   )?.peer
 }
 
-const newestFirst = (a: MeshLog, b: MeshLog): number =>
-  b.generation - a.generation || b.commit - a.commit || b.lastIndex - a.lastIndex
+const newestMeshFirst = (a: MeshLog, b: MeshLog): number =>
+  newestFirst({ ...a, index: a.commit }, { ...b, index: b.commit })
 
 /** Returns the peer on which an operator should type `raft recover`. A member has a newer log than other peers. */
 function survivingMember(context: Context, site: Site): PeerId {

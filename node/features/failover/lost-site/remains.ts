@@ -6,6 +6,7 @@ import { misdated } from '../../../../protocols/dates.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { SITE_VMS_MAX, WATCH_MS } from '../../../../protocols/limits.ts'
 import { wasOff } from '../../../../protocols/points.ts'
+import { newestFirst } from '../../../../protocols/raft/newest-log.ts'
 import { attempt, firstOf, parallel, type Routine } from '../../../base/routine.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import { homeOf, peersOfSite } from '../../../state/mesh.ts'
@@ -138,9 +139,7 @@ function vmsOf(
 ): Pick<Remains, 'isListed' | 'vms'> {
   const { state } = context.agreement.mesh
   const digest = context.observation.digest(site)?.digest
-  const [log] = reports
-    .flatMap((each) => each.log ?? [])
-    .toSorted((a, b) => b.generation - a.generation || b.index - a.index)
+  const [log] = reports.flatMap((each) => each.log ?? []).toSorted(newestFirst)
   const reported = showVms(context)
     .filter((vm) => vm.site === state.sites[site]?.name)
     .map(({ id, name, wanted }) => ({ id, name, start: wanted === 'running' }))

@@ -48,14 +48,8 @@ export function* askIfLost(context: Context, name: string): Routine<LostGroup[] 
   if (newest !== undefined && !lacksMajority(context, newest.voters)) return []
   // A host that has not answered may lead the site, with other voters than a log copy knows of.
   if (unheard.some(isHost) && !holders.some(({ peer }) => isHost(peer))) return undefined
-  // A host of the site is preferred to an equally new log copy, because a host also has the entries that it has not
-  // applied yet.
-  const best =
-    holders.find(
-      ({ generation, index, peer }) =>
-        isHost(peer) && generation === newest?.generation && index === newest.index,
-    ) ?? newest
-  return [{ name, silent, holder: best && { site: siteOf(best.peer), name: nameOfPeer(context, best.peer) } }]
+  const holder = newest && { site: siteOf(newest.peer), name: nameOfPeer(context, newest.peer) }
+  return [{ name, silent, holder }]
 }
 
 export const lacksMajority = ({ agreement }: Context, voters: readonly PeerId[]): boolean =>
@@ -68,7 +62,10 @@ function isLed({ agreement, config, observation }: Context, site: string): boole
   return author !== undefined && !isRemoved(agreement.mesh.state, author) && !missing && !seen?.stale
 }
 
-/** Decides from local state whether the site's group has lost its majority. `status` uses this until `askIfLost` has an answer. */
+/**
+ * Decides from local state whether the site's group has lost its majority. `status` uses this until `askIfLost` has an
+ * answer. It names no peer to recover on, because only the peers can tell which of them has the newest log.
+ */
 function lostGroupOf(
   context: Context,
   { id, name }: { readonly id: string; readonly name: string },
@@ -77,21 +74,14 @@ function lostGroupOf(
   const { identity } = context.config
   const isGone = (peer: PeerId): boolean => isRemoved(agreement.mesh.state, peer)
   const seen = observation.digest(id)
-  const { author, hosts = [], missing } = seen?.digest ?? {}
+  const { hosts = [], missing } = seen?.digest ?? {}
   const isOwn = id === identity.site
   const log = isOwn ? agreement.site : copies.get(siteGroupOf({ siteName: name }))
   const voters = log?.status().configuration.voters.map(peerOf) ?? []
   const needed = missing ?? hosts.map((host) => host.id)
   const isLost =
     voters.length > 0 ? lacksMajority(context, voters) : needed.length > 0 && needed.every(isGone)
-  if (!isLost) return []
-  // A host of the site is preferred as the holder of the site's log, because its log is newer than a log copy at
-  // another site.
-  if (author !== undefined && !isGone(author))
-    return [{ name, holder: { site: name, name: nameOfPeer(context, author) } }]
-  return [
-    { name, holder: voters.length > 0 ? { site: identity.siteName, name: identity.peerName } : undefined },
-  ]
+  return isLost ? [{ name, holder: undefined }] : []
 }
 
 /** A site whose majority was removed. `holder` has its log, or a copy of it. */

@@ -11,13 +11,14 @@ import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
 import { UNATTENDED } from '../../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../../protocols/outcome.ts'
+import { newestFirst } from '../../../../protocols/raft/newest-log.ts'
 import { attempt, parallel, poll, type Routine, sleep } from '../../../base/routine.ts'
 import { listed } from '../../../base/text.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import { siteGroupOf } from '../../../state/genesis.ts'
 import { homeOf, replaceable } from '../../../state/mesh.ts'
 import { fullName } from '../../../state/peer-names.ts'
-import type { Spare } from '../../../state/spares.ts'
+import type { NamedVm, Spare } from '../../../state/spares.ts'
 import { ask, askHere } from '../../../toolkit/ask.ts'
 import { awaitJob } from '../../../toolkit/jobs/remote-job.ts'
 import { type Job, startJob } from '../../../toolkit/jobs/runner.ts'
@@ -25,9 +26,9 @@ import { proposeMesh } from '../../../toolkit/logs.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { findHolders, possibleHolders } from '../../mesh/log-holders.ts'
 import { CHECK_MS } from '../failover-site.ts'
+import { findDropped, type Joined } from './dropped-vms.ts'
 import type { Context } from '../context.ts'
 
-type Joined = Spare & { readonly peer: PeerId; readonly site: string }
 type Vm = Answer<'spare.survey'>['vms'][number]
 
 /** The bounds of the retry delay. The first retries are quick, because the site's VMs are down meanwhile. */
@@ -78,11 +79,13 @@ export const SPARES: Loop<Context> = {
     const { host, peer } = spare
     const site = sites[peers[peer ?? '']?.site ?? '']?.name
     const subject = fullName(agreement.mesh.state, spare.isPlain ? (peer ?? host) : host) ?? ''
+    let vms: NamedVm[] = []
     if (peer !== undefined && site !== undefined) {
       const { job } = yield* startJob(context, { kind: 'replace', subject }, (own) =>
         (spare.isPlain ? reopen : replace)(context, own, { ...spare, peer, site }),
       )
       yield* poll(Infinity, () => jobs.get(job)?.state !== 'running')
+      if (!spare.isPlain) vms = yield* findDropped(context, { ...spare, peer, site })
     } else if (isWaiting(context, spare)) {
       // The supposedly dead host is asked directly, because a peer that has just started assumes that all other peers
       // are alive.
@@ -90,7 +93,8 @@ export const SPARES: Loop<Context> = {
         return { restMs: RETRY_MS.max }
       ports.events.record('spare-refused', { host: subject })
     }
-    yield* proposeMesh(context, { kind: 'spare-end', id, ...(peer && { peer }) })
+    const dropped = vms.length > 0 && { dropped: { vms, atMs: Math.round(ports.clock.wallMs()) } }
+    yield* proposeMesh(context, { kind: 'spare-end', id, ...(peer && { peer }), ...dropped })
     return undefined
   },
 }
@@ -138,6 +142,10 @@ function* replace(context: Context, job: Job, spare: Joined): Routine<{ vms: str
     if (!outcome.ok) faults.push([`${vm}: ${describeFailure(outcome.failure)}`])
     return outcome.ok ? outcome.value : []
   })
+  // Without a log, the operator has agreed to the loss of the VMs that have no replica.
+  if (spare.forks === undefined)
+    for (const { name } of yield* findDropped(context, spare))
+      faults.push([`${name}: the recovered log lacks it`])
   if (faults.flat().length > 0)
     refuse({ code: 'USAGE', why: `the spare did not get ${listed(faults.flat())}`, next: 'godwit status' })
   return { vms: [...vms.map(({ name }) => name), ...forks.flat()].join(', ') }
@@ -147,7 +155,8 @@ function* replace(context: Context, job: Job, spare: Joined): Routine<{ vms: str
  * Returns the VMs that are still on the dead host. If the spare's site has no leader, this starts the recovery of its
  * log and fails.
  */
-function* findStranded(context: Context, { forks, host, isPlain, peer, site }: Joined): Routine<Vm[]> {
+function* findStranded(context: Context, spare: Joined): Routine<Vm[]> {
+  const { expected, forks, host, isPlain, peer, site } = spare
   const { isLed, vms } = yield* ask(context, peer, 'spare.survey', { site, host }, { timeoutMs: CHECK_MS })
   if (isLed) return vms
   const group = siteGroupOf({ siteName: site })
@@ -155,14 +164,14 @@ function* findStranded(context: Context, { forks, host, isPlain, peer, site }: J
   const { peers } = context.agreement.mesh.state
   const isOfSite = (other: PeerId): boolean => peers[other]?.site === peers[peer]?.site
   const [newest] = holders
-  // A host of the site is preferred to a log copy, because it also has unapplied entries. No log is recovered while a
-  // host of the site is silent, since that host may be the leader.
-  const best = holders.find((each) => isOfSite(each.peer) && each.generation === newest?.generation) ?? newest
-  if (best !== undefined && !silent.some(isOfSite))
-    yield* ask(context, best.peer, 'spare.recover', { site }, { timeoutMs: CHECK_MS })
-  // The site starts with an empty log only if every peer that could have a copy has answered that it has none.
   const isSure = possibleHolders(context, peers[peer]?.site ?? '', silent).length === 0
-  if (best === undefined && (isPlain || forks) && isSure)
+  // No log is recovered while a host of the site is silent, since that host may be the leader. Nor is a log that is
+  // older than the copy from which the spare was ordered, while a silent peer may have that copy.
+  const isAsOrdered = newest !== undefined && newestFirst(newest, expected ?? newest) <= 0
+  if (newest !== undefined && !silent.some(isOfSite) && (isAsOrdered || isSure))
+    yield* ask(context, newest.peer, 'spare.recover', { site }, { timeoutMs: CHECK_MS })
+  // The site starts with an empty log only if every peer that could have a copy has answered that it has none.
+  if (newest === undefined && (isPlain || forks) && isSure)
     yield* ask(context, peer, 'spare.recover', { site, isAnew: true }, { timeoutMs: CHECK_MS })
   refuse({ code: 'NO_LEADER', group, afterMs: 0 })
 }

@@ -12,9 +12,12 @@ import { siteGroupOf } from '../../../state/genesis.ts'
 import { homeOf, isRemoved, siteNamed } from '../../../state/mesh.ts'
 import { standbyOf } from '../../../state/pair-status.ts'
 import { fleetOfVm } from '../../../state/site-fleets.ts'
+import { deletedUnder, type SiteState } from '../../../state/site.ts'
+import type { NamedVm } from '../../../state/spares.ts'
 import { catchUp } from '../../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
+import { isCreatedAfter, isSameMachine } from '../../../vm/twins.ts'
 import { recoverWithout } from '../failover-site.ts'
 import { lacksMajority } from '../lost-site/removed-hosts.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -22,7 +25,7 @@ import { ruleInForce } from '../../../vm/rule-kinds.ts'
 import { siteRule } from '../../../vm/site-rule.ts'
 
 export const SPARE_SITE_LOG = {
-  *'spare.survey'(context, { params: { host, site } }) {
+  *'spare.survey'(context, { params: { host, site, sought } }) {
     const log = logOf(context, site)
     const mayBeLed = log === context.agreement.site && log.leader !== ''
     const isLed = mayBeLed && (yield* attempt(catchUp(context, 'site'))).ok
@@ -33,6 +36,7 @@ export const SPARE_SITE_LOG = {
     const vms = Object.values(state.vms).filter((vm) => vm.host === host && !vm.deleting && isAtHome(vm.id))
     return {
       isLed,
+      ...(sought && { unknown: sought.filter((vm) => !hasTraceOf(state, vm)).map(({ id }) => id) }),
       labels: state.hosts[host]?.labels ?? {},
       vms: vms.map((vm) => {
         const { backups = [], replicas = [] } = ruleInForce(specOf(vm).protect, siteRule(state.protect))
@@ -68,6 +72,13 @@ export const SPARE_SITE_LOG = {
     return {}
   },
 } satisfies Handlers
+
+/** Whether a site has a VM, has deleted it, or has a later VM in its place. */
+const hasTraceOf = (state: SiteState, { id, name }: NamedVm): boolean =>
+  deletedUnder(state, id) !== undefined ||
+  Object.values(state.vms).some(
+    (vm) => isSameMachine(vm.id, id) || (vm.name === name && isCreatedAfter(vm.id, id)),
+  )
 
 function logOf({ agreement, copies }: Context, siteName: string): SiteGroup {
   const group = siteGroupOf({ siteName })

@@ -2,7 +2,7 @@
  * Implements `token create --replaces`, which finds out what a spare could recover of a dead host, and makes the token
  * that admits the spare in that host's place.
  */
-import { UNATTENDED, WAYS_BACK } from '../../../../protocols/features.ts'
+import { SAFE_DEFAULTS, UNATTENDED, WAYS_BACK } from '../../../../protocols/features.ts'
 import { SITE_VMS_MAX } from '../../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import { attempt, parallel, type Routine } from '../../../base/routine.ts'
@@ -25,14 +25,20 @@ import {
 import { lacksRole } from '../../../toolkit/own-rights.ts'
 import { fromAfar, whyNotEarly } from '../../early-starts/early-points.ts'
 import { createJoinToken } from '../../mesh/join-tokens.ts'
-import { findHolders, possibleHolders } from '../../mesh/log-holders.ts'
+import { findHolders, type LogHolder, possibleHolders } from '../../mesh/log-holders.ts'
 import { showPeer } from '../../mesh/show.ts'
 import { findPoints } from '../../points/catalog.ts'
+import { showVms } from '../../vms/list.ts'
 import { CHECK_MS } from '../failover-site.ts'
 import { findRemains } from '../lost-site/remains.ts'
+import { newestVms } from './dropped-vms.ts'
 import type { Context, Handlers } from '../context.ts'
 
-type Held = Omit<Answer<'spare.survey'>, 'isLed'> & { readonly hasNoLog?: true }
+type Held = Omit<Answer<'spare.survey'>, 'isLed'> & {
+  readonly hasNoLog?: true
+  /** The copy of the site's log that was surveyed. */
+  readonly log?: LogHolder
+}
 type Fate = Answer<'token.create-spare'>['vms'][number]
 
 export const SPARE_TOKENS = {
@@ -43,7 +49,7 @@ export const SPARE_TOKENS = {
     const host: FoundHost = present.ok ? present.value : must(findHosts(context, name))[0]
     refuseIf(whyNotEarly(context, early))
     checkReplaceable(context, host)
-    const { hasNoLog, labels, vms, volumes } = yield* findHeld(context, host)
+    const { hasNoLog, labels, log, vms, volumes } = yield* findHeld(context, host)
     const fates = yield* parallel(vms, (vm) => findFate(context, host, vm))
     const isAlone = peersOfSite(context.agreement.mesh.state, host.siteId).every((id) => id === host.id)
     const plan = {
@@ -62,7 +68,15 @@ export const SPARE_TOKENS = {
     }
     const anew = vms.flatMap(({ id }, at) => (fates[at]?.how === 'anew' ? id : []))
     const forks = hasNoLog && vms.flatMap(({ id }, at) => (fates[at]?.how === 'point' ? id : []))
+    // The site's last report may list VMs that no copy of its log has got.
+    const reported = showVms(context).filter(({ deleting, hostId }) => hostId === host.id && !deleting)
+    const expected = {
+      vms: newestVms([...vms, ...reported]),
+      generation: log?.generation ?? 0,
+      index: log?.index ?? 0,
+    }
     const spare = {
+      ...(context.agreement.mesh.level >= SAFE_DEFAULTS && { expected }),
       ...(forks && { forks }),
       ...(early && { early }),
       host: host.id,
@@ -109,8 +123,10 @@ function checkReplaceable(context: Context, host: FoundHost): void {
 function* findHeld(context: Context, { id: host, site, siteId }: FoundPeer): Routine<Held> {
   const { holders, silent } = yield* findHolders(context, siteGroupOf({ siteName: site }))
   const [holder] = holders
-  if (holder !== undefined)
-    return yield* ask(context, holder.peer, 'spare.survey', { site, host }, { timeoutMs: CHECK_MS })
+  if (holder !== undefined) {
+    const held = yield* ask(context, holder.peer, 'spare.survey', { site, host }, { timeoutMs: CHECK_MS })
+    return { ...held, log: holder }
+  }
   const awaited = possibleHolders(context, siteId, silent).flatMap((peer) =>
     peer === host ? [] : uniqueNameOf(context, peer),
   )

@@ -12,6 +12,7 @@ import { LOST_DATA } from './lost-data.ts'
 import { APART_MAX, type Cases, type Known, placeOf, type Row } from './row.ts'
 import { BUDGET_ROWS } from './budget-rows.ts'
 import { DAMAGE_ROWS } from './damage-rows.ts'
+import { DROPPED_VMS } from './dropped-vms.ts'
 import { FLEET_ROWS } from './fleet-rows.ts'
 import { HOST_ROWS } from './host-rows.ts'
 import { IMAGE_ROWS } from './image-rows.ts'
@@ -39,6 +40,7 @@ const rows = {
   ...DAMAGE_ROWS,
   ...VM_ROWS,
   ...LOST_DATA,
+  ...DROPPED_VMS,
   ...PROTECTION_ROWS,
   ...INGRESS_ROWS,
   ...IMAGE_ROWS,

@@ -25,7 +25,7 @@ const holdingShape = record({
   copy: optional(text(256)),
   /**
    * Whether those of the recovery point's volumes that a recovered log had lost have been registered again
-   * (node/features/volumes/host-volumes.ts).
+   * by a release up to 0.3.0. Later releases keep that in node/features/volumes/salvage-marks.ts.
    */
   isSalvaged: optional(boolean),
 })

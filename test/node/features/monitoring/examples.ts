@@ -276,6 +276,18 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     ...known({}),
     lostVolumes: [{ name: 'data', site: 'harbour', why: 'its host was removed', isFinal: true }],
   },
+  'dropped-vm': {
+    ...known({}),
+    dropped: [
+      {
+        id: 'k3v9x2ab-01K9ZT4Q8M3F7H2J5N6P8R0S1T',
+        name: 'till',
+        site: 'hill',
+        host: 'mast',
+        atMs: known({}).nowMs,
+      },
+    ],
+  },
   'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
   'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
   'late-replica': known(

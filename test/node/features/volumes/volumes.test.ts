@@ -212,6 +212,29 @@ long(
 )
 
 long(
+  'a host that has missed a recovery does not present a volume that was used and deleted since',
+  played(async ({ create, listed, stage, typed, write }) => {
+    await create('web', 'harbour-3')
+    write('one')
+    await typed('vm delete web --yes')
+    await listed('data free - harbour-3')
+    await stage.linger()
+    const host = stage.cluster.host('harbour-1')
+    for (const each of stage.cluster.hostsOf('harbour')) await stage.end(each.terms.name, 'SIGKILL')
+    host.recover('site/harbour', () => host.start())
+    await stage.linger()
+    await stage.start('harbour-2')
+    await create('db', 'harbour-1')
+    write('two')
+    await typed('vm delete db --yes')
+    await typed('volume delete data --yes')
+    await stage.start('harbour-3')
+    for (let turn = 0; turn < 8; turn++) await stage.linger()
+    await listed()
+  }),
+)
+
+long(
   'files name volumes, and find them again',
   played(async ({ has, refused, typed, write }) => {
     const file = (disks: string): string => `name: web\ndisks: [{image: guest}, ${disks}]\n`
@@ -275,6 +298,57 @@ long(
     await listed('data attached web harbour-1', 'logs free - harbour-3')
     await typed('vm create db --image guest --volume logs --site auto')
     has('one', 'logs')
+  }),
+)
+
+/** Forces a failover with a log that has never heard of the volume `logs`, and returns the VM's former host. */
+async function failOverWithOlderLog({ create, stage, typed }: ReturnType<typeof deskOf>) {
+  const host = stage.cluster.host('harbour-1')
+  await create('web', 'harbour-3')
+  await typed('vm protect web --replica harbour-1 --rpo 1h')
+  await stage.linger()
+  await stage.ask('harbour-1', 'raft.snapshot.save', { group: 'site', path: '/group.snap' })
+  await typed('vm set web --volume logs')
+  await typed('vm restart web')
+  stage.cluster.host('harbour-3').cutPower()
+  for (const name of ['harbour-1', 'harbour-2']) await stage.end(name, 'SIGKILL')
+  host.restoreGroup([...host.snapshots.values()][0] as Uint8Array, () => host.start())
+  await stage.linger()
+  await stage.start('harbour-2')
+  await stage.until('the failover', () =>
+    typed('vm failover web --to harbour-1 --force --yes').then(Boolean, () => false),
+  )
+  return stage.cluster.host('harbour-3')
+}
+
+long(
+  'a salvaged volume that was deleted stays away when the kept disks are mounted again',
+  played(async (desk) => {
+    const { listed, stage, typed } = desk
+    const former = await failOverWithOlderLog(desk)
+    await stage.start('harbour-3')
+    await listed('data attached web harbour-1', 'logs free - harbour-3')
+    await typed('volume delete logs --yes')
+    const mount = former.unmountDisks()
+    for (let turn = 0; turn < 3; turn++) await stage.linger()
+    mount?.()
+    for (let turn = 0; turn < 8; turn++) await stage.linger()
+    await listed('data attached web harbour-1')
+  }),
+)
+
+long(
+  'a volume that was deleted while its former host was off does not return with that host',
+  played(async (desk) => {
+    const { listed, stage, typed } = desk
+    await failOverWithOlderLog(desk)
+    await typed('vm set web --remove-volume data')
+    await typed('vm restart web')
+    await listed('data free - harbour-1')
+    await typed('volume delete data --yes')
+    await stage.start('harbour-3')
+    for (let turn = 0; turn < 8; turn++) await stage.linger()
+    await listed('logs free - harbour-3')
   }),
 )
 
