@@ -21,6 +21,7 @@ import type { SimHost } from '../host.ts'
 import type { Chain } from './chain.ts'
 import { nameOf } from './checkers/data.ts'
 import { type Ailment, ailmentsOf, canBeArmed } from './checkers/health.ts'
+import { checkRecovered, findNewestLog } from './checkers/logs.ts'
 import { recoverLog, SLOWNESS } from './faults.ts'
 import { loseHomelab } from './homelab.ts'
 import { burnOffice, moveOffice } from './office.ts'
@@ -179,13 +180,16 @@ async function bury(chain: Chain, host: SimHost): Promise<void> {
   const stranded = (): Vm[] => [...shops.vms().values()].filter((vm) => vm.host === host)
   if (shops.cluster.leader('mesh') === undefined) recoverLog(shops, office, MESH_GROUP)
   if (shops.stolen.has(host)) return replaceStolen(chain, host)
-  if (shops.world.random('spare box').chance(SPARE_SHARE) && (await plugSpare(chain, host))) return
+  const newest = findNewestLog(shops, site)
+  if (shops.world.random('spare box').chance(SPARE_SHARE) && (await plugSpare(chain, host)))
+    return checkRecovered(shops, chain.flag, site, newest)
   if (
     survivor !== undefined &&
     shops.up(site).every(({ node }) => node?.context.agreement.site.role !== 'leader')
   )
-    recoverLog(shops, survivor, siteGroupOf({ siteName: site }))
+    recoverLog(shops, findNewestLog(shops, site)?.holder ?? survivor, siteGroupOf({ siteName: site }))
   await terminals.sleep(CALM_MS)
+  checkRecovered(shops, chain.flag, site, newest)
   await endDrains(chain)
   if (shops.world.random('spare').chance(survivor === undefined ? 0.5 : 0.3)) return replace(chain, host)
   if (survivor === undefined) await type(chain, office, `site recover ${site} --to ${OFFICE} --force --yes`)

@@ -77,6 +77,28 @@ export async function playPlot(stage: Stage, losesSite: boolean): Promise<void> 
   await upset.act(stage)
 }
 
+/**
+ * Lets the log of a site with two hosts grow while one host is off. The other host then dies, and the first returns with
+ * its older log. The ending sends a spare or recovers the log.
+ */
+export async function outgrowHost(
+  site: string,
+  stage: Pick<Stage, 'fresh' | 'shops' | 'strike' | 'type' | 'wait'>,
+): Promise<void> {
+  const { fresh, shops, strike, type, wait } = stage
+  await wait(SETTLING_MS)
+  const leader = shops.up(site).find(({ node }) => node?.context.agreement.site.role === 'leader')
+  const other = shops.up(site).find((host) => host !== leader)
+  if (leader === undefined || other === undefined || shops.dead.size > 0) return
+  const name = fresh('late')
+  const bringBack = strike(other, 'power-cut', 2 * OUTAGE_MS)
+  await type(`vm create ${name} --host ${leader.terms.name} --image base`, leader)
+  await type(`vm protect ${site}/${name} --replica ${OFFICE} --rpo 2m --failover manual`, leader)
+  await wait(SETTLING_MS)
+  strike(leader, 'death', OUTAGE_MS)
+  bringBack()
+}
+
 const PROTECTIONS: Readonly<Record<Exclude<Protection, 'none'>, (stage: Stage) => string>> = {
   snapshot: ({ name }) => `vm snapshot create ${name} ${SNAPSHOT}`,
   replica: ({ name, vm }) =>

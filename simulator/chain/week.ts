@@ -20,7 +20,7 @@ import {
 } from './commands.ts'
 import { FAULTS, isFatal } from './faults.ts'
 import { isDrill } from './checkers/changes.ts'
-import { playPlot, type Stage } from './plots.ts'
+import { outgrowHost, playPlot, type Stage } from './plots.ts'
 import { FLEET, OFFICE, type Vm } from './shops.ts'
 import { drawTill, type Till } from './traits.ts'
 import { upgradeHosts } from './upgrades.ts'
@@ -53,6 +53,8 @@ const THEFTS: Readonly<Record<number, string>> = {
   19: 'unnoticed-theft',
 }
 const THEFTS_CYCLE = 20
+/** The seeds whose week ends with a host that was off while its site's log grew, by their last digit. */
+const OUTGROWN = new Set([4, 5])
 
 /** The time within which a command with `--early` has started its guest, if it does. */
 const EARLY_MS = 5_000
@@ -98,6 +100,27 @@ export class Week {
       this.#strike(),
       upgradeHosts(this.#chain, (at, line) => this.#type(at, line)),
     ])
+    if (!this.#outgrowsHost) return
+    this.#chain.endFaults()
+    await outgrowHost('hill', { ...this.#stage, strike: (...fault) => this.#chain.strike(...fault) })
+  }
+
+  get #outgrowsHost(): boolean {
+    return OUTGROWN.has(this.#chain.shops.world.seed % 10)
+  }
+
+  /** The helpers of a plot that concerns no single VM. */
+  get #stage(): Pick<Stage, 'fresh' | 'shops' | 'strike' | 'type' | 'wait'> {
+    const { shops, terminals } = this.#chain
+    return {
+      ...this.#supply,
+      type: (line, at = shops.cluster.host(`${OFFICE}-1`)) => this.#type(at, line),
+      strike: (host, fault, forMs) =>
+        this.#chain.strike(host, this.#isSpared(host, fault) ? 'power-cut' : fault, forMs),
+      async wait(ms, isOver = () => false) {
+        for (let leftMs = ms; leftMs > 0 && !isOver(); leftMs -= 200) await terminals.sleep(200)
+      },
+    }
   }
 
   get #supply(): Pick<Desk, 'dice' | 'fresh' | 'shops' | 'till'> {
@@ -121,7 +144,8 @@ export class Week {
     if (dice.chance(0.15)) await this.#type(office, 'peer sleep harbour-3')
     const lines = [revision(supply, ['system-1'])]
     if (shops.cluster.host('cove-1').terms.metered === true) lines.push('site overdraw cove')
-    if (dice.chance(0.8)) lines.push(`site witness hill ${OFFICE}-1`)
+    // A witness would pass its log on to the host that was off.
+    if (dice.chance(0.8) && !this.#outgrowsHost) lines.push(`site witness hill ${OFFICE}-1`)
     // The VMs are created one name at a time, because a VM may depend on `db`.
     for (const name of NAMES) {
       for (const site of shops.sites)
@@ -158,7 +182,8 @@ export class Week {
     const near = (): SimHost =>
       shops.up(first.site).find((host) => !shops.away.has(host)) ?? shops.cluster.host(`${OFFICE}-1`)
     return {
-      ...this.#supply,
+      ...this.#stage,
+      dice: this.#dice,
       vm,
       name: first.address,
       revision: (image) => revision(this.#supply, [image]),
@@ -175,11 +200,6 @@ export class Week {
           await terminals.sleep(2)
         }
         await typed
-      },
-      strike: (host, fault, forMs) =>
-        this.#chain.strike(host, this.#isSpared(host, fault) ? 'power-cut' : fault, forMs),
-      async wait(ms, isOver = () => false) {
-        for (let leftMs = ms; leftMs > 0 && !isOver(); leftMs -= 200) await terminals.sleep(200)
       },
     }
   }
@@ -304,10 +324,10 @@ export class Week {
 
   /**
    * Returns whether a host is exempt from a fault. No host at the simulated retail chain's office site ever dies, and
-   * at most one host dies in a run.
+   * at most one host dies in a run. A seed that ends with `outgrowHost` saves that death for it.
    */
   #isSpared({ terms }: SimHost, fault: string): boolean {
-    return isFatal(fault) && (terms.site === OFFICE || this.#chain.shops.dead.size > 0)
+    return isFatal(fault) && (terms.site === OFFICE || this.#chain.shops.dead.size > 0 || this.#outgrowsHost)
   }
 
   async #typeOne(rows: readonly Row[], vm: Vm): Promise<void> {
