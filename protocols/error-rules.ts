@@ -221,11 +221,18 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   NOT_FOUND: {
     retry: false,
     exit: 8,
-    say: (f) =>
-      Object.hasOwn(f, 'check') && f.what === 'job'
-        ? `${f.what} ${f.name} has ended with a restart of its peer, and no log has its outcome`
-        : `no ${f.what} named ${f.name}${Array.isArray(f.silent) ? `; not heard from: ${f.silent.join(', ')}` : ''}`,
-    next: (f) => (Object.hasOwn(f, 'check') ? f.check : listOf(f.what)),
+    say(f) {
+      if (Object.hasOwn(f, 'check') && f.what === 'job')
+        return `${f.what} ${f.name} has ended with a restart of its peer, and no log has its outcome`
+      const missing = `no ${f.what} named ${f.name}`
+      const silent = Array.isArray(f.silent) ? `; not heard from: ${f.silent.join(', ')}` : ''
+      if (!Array.isArray(f.elsewhere)) return missing + silent
+      return `site ${f.site} has ${missing}${silent}; for that of another site, this command needs the full name: ${f.elsewhere.join(', ')}`
+    },
+    next(f) {
+      if (Array.isArray(f.elsewhere)) return `the same command with ${f.elsewhere[0]}`
+      return Object.hasOwn(f, 'check') ? f.check : listOf(f.what)
+    },
   },
   NO_POINT: {
     retry: false,
@@ -410,6 +417,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 2,
     say: (f) => `${f.name} matches more than one ${f.what}: ${f.choices.join(', ')}`,
     next: (f) => `the same command with ${f.choices[0] ?? 'one of them'}`,
+  },
+  PARTIAL_ID: {
+    retry: false,
+    exit: 2,
+    say: (f) => `no ${f.what} is named ${f.name}, and this command takes an id only whole`,
+    next: (f) => `the same command with ${f.meant}`,
   },
   NAME_TAKEN: {
     retry: false,

@@ -39,7 +39,17 @@ export type Failure =
   | ({ code: 'CONFIG_INVALID'; why: string } & FilePosition)
   | ({ code: 'SPEC_INVALID'; why: string } & FilePosition)
   /** `check` is the command to type next. For a job it is set if a command has seen that job before. */
-  | { code: 'NOT_FOUND'; what: string; name: string; check?: string; silent?: string[]; cause?: Cause }
+  /** `site` and `elsewhere` are set if the name counted only for that site, and other sites have it. */
+  | {
+      code: 'NOT_FOUND'
+      what: string
+      name: string
+      check?: string
+      silent?: string[]
+      cause?: Cause
+      site?: string
+      elsewhere?: string[]
+    }
   | { code: 'BACKUP_PLACE'; place: string; why: string; next?: string }
   | { code: 'BACKUP_KEY'; place: string; isWrong: boolean }
   | { code: 'BACKUP_DAMAGED'; place: string; why: string }
@@ -70,6 +80,7 @@ export type Failure =
   | { code: 'JOB_INTERRUPTED'; what: string; peer: string; next: string }
   | { code: 'STEPS_FAILED'; job: string; names: string[]; steps: number; why: string }
   | { code: 'AMBIGUOUS'; what: string; name: string; choices: string[] }
+  | { code: 'PARTIAL_ID'; what: string; name: string; meant: string }
   | { code: 'NAME_TAKEN'; what: string; name: string; next?: string }
   | { code: 'UNSUPPORTED'; what: string }
   // The data folder and this machine

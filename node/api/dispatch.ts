@@ -18,6 +18,7 @@ import type { Context } from '../features/context.ts'
 import { loadFeature } from '../features/loader.ts'
 import { REQUEST_NAMES } from '../rpc/request-permissions.ts'
 import { withPeerNames } from '../toolkit/peer-naming.ts'
+import { whyNotFollowed, withExactName } from './exact-names.ts'
 
 /**
  * Returns the reason why this peer may not act, if there is one. In that state the peer answers only operators' read
@@ -58,8 +59,13 @@ function* perform(context: Context, call: Call<never>, refusal: Refusal): Routin
   if (row?.changes !== false) refuseIf(refusal())
   refuseIf(refusedForRuntime(context, method, params))
   if (row === undefined) return yield* handle(call)
-  if (row.passed !== vmById) return yield* inCurrentLogs(context, row, call, handle)
-  return yield* followVm(context, call, (followed) => inCurrentLogs(context, row, followed, handle))
+  return yield* withExactName(context, call, (exact) => {
+    if (row.passed !== vmById) return inCurrentLogs(context, row, exact, handle)
+    return followVm(context, exact, (followed) => {
+      refuseIf(whyNotFollowed(followed))
+      return inCurrentLogs(context, row, followed, handle)
+    })
+  })
 }
 
 /**

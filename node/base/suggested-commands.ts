@@ -3,8 +3,8 @@
  * bare name could mean another object.
  */
 
-/** Returns the site of a bare name, or undefined to leave the name as it is. */
-export type SiteOf = (kind: 'vm' | 'volume' | 'peer', name: string) => string | undefined
+/** Returns the site of a bare name, or undefined to leave the name as it is. `command` is the text before the name. */
+export type SiteOf = (kind: 'vm' | 'volume' | 'peer', name: string, command: string) => string | undefined
 
 /**
  * The patterns of suggested commands. The first group is the command, and the second its names. Commands that create
@@ -22,12 +22,17 @@ const SUGGESTED = [
 
 export const withSitesInCommands = (text: string, siteOf: SiteOf): string =>
   SUGGESTED.reduce((hint, [kind, pattern]) => {
-    const qualify = (name: string): string => {
-      const site = name.includes('/') ? undefined : siteOf(kind, name)
+    const qualify = (name: string, command: string): string => {
+      const site = name.includes('/') ? undefined : siteOf(kind, name, command)
       return site === undefined ? name : `${site}/${name}`
     }
     return hint.replaceAll(
       pattern,
-      (_, command: string, names: string) => command + names.split(' ').map(qualify).join(' '),
+      (_, command: string, names: string) =>
+        command +
+        names
+          .split(' ')
+          .map((name) => qualify(name, command))
+          .join(' '),
     )
   }, text)

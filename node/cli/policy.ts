@@ -10,6 +10,9 @@ import { usage } from './failures.ts'
 import type { Session } from './session.ts'
 import { readFileOrStdin } from './input/text-input.ts'
 import { localTime } from './input/times.ts'
+import { lossesOfPolicy } from './files/policy.ts'
+import { needsConsent } from './input/confirmation.ts'
+import { confirmedLosses } from './losses.ts'
 
 export async function show(session: Session): Promise<number> {
   const answered = await session.ask('policy.show', {
@@ -21,8 +24,16 @@ export async function show(session: Session): Promise<number> {
   return 0
 }
 
-export const apply = async (session: Session): Promise<number> =>
-  change(session, 'policy.apply', { policy: await read(session) })
+export async function apply(session: Session): Promise<number> {
+  const policy = await read(session)
+  if (needsConsent(session)) {
+    const site = session.text('site')
+    const after = await session.get('policy.apply', { site, policy, dryRun: true })
+    const losses = lossesOfPolicy(await session.get('policy.show', { site }), after)
+    if (!(await confirmedLosses(session, `the policy of site ${after.site}`, losses))) return 1
+  }
+  return change(session, 'policy.apply', { policy })
+}
 
 export const rollback = (session: Session): Promise<number> =>
   change(session, 'policy.rollback', { version: versionOf(session) })

@@ -12,7 +12,7 @@ import { askUntilTimeout } from './waits/long-request.ts'
 import { Session } from './session.ts'
 import { enqueue, QUEUE_FLAGS, queueFor } from './queue.ts'
 import { commandLists, optionGroups, overview, pathOf, withExamples } from './help.ts'
-import { failureAsTyped } from './output/hints.ts'
+import { failureAsTyped, withFullName } from './output/hints.ts'
 import { withStartCommand } from './start-command.ts'
 import { checkDestinations } from './input/destinations.ts'
 
@@ -43,7 +43,10 @@ export async function runCli(typed: readonly string[], machine: Io): Promise<num
   } catch (error) {
     if (error instanceof CommanderError && error.exitCode === 0) return 0
     const json = session === undefined ? wantsJson(own) : session.isJson
-    const failure = failureAsTyped(envelopeOf(await withAdvice(error), session?.peer ?? ''), session)
+    const failure = withFullName(
+      failureAsTyped(envelopeOf(await withAdvice(error), session?.peer ?? ''), session),
+      argv,
+    )
     const envelope = { ...failure, next: nextAtPeer(await withStartCommand(failure.next, session), first) }
     io.err(
       error instanceof Incomplete && !json ? overview(error.parser, io.columns) : printError(envelope, json),

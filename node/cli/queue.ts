@@ -10,6 +10,8 @@ import type { NewSpec } from '../vm/spec.ts'
 import type { OptionRow } from './command.ts'
 import { usage } from './failures.ts'
 import type { Session } from './session.ts'
+import { exactKindOf } from '../rpc/exact-names.ts'
+import { checkExact } from './exact-names.ts'
 
 export const QUEUE_FLAGS: readonly OptionRow[] = [
   {
@@ -56,6 +58,10 @@ export async function enqueue(
   params: object,
   more: Partial<Pick<Params<'queue.add'>, 'images' | 'project' | 'sealed'>> = {},
 ): Promise<number> {
+  // The queued command has the VM's site and name, so the peer cannot tell what was typed.
+  const typed = session.words['vm']
+  if (typed !== undefined && exactKindOf(method, { ...params, name: typed }) !== undefined)
+    await checkExact(session, 'vm', typed, { id: detail?.vm.id ?? '', name: vm, site })
   const project = (detail === undefined ? jobs.at(-1)?.result['project'] : detail.spec.project) ?? 'default'
   const order = {
     mesh,

@@ -165,7 +165,8 @@ export class Session implements Typed {
   /** Asks a question once for all names of the command, and returns the cached answer after that. */
   once(question: string, ask: () => Promise<boolean>): Promise<boolean> {
     const { answers } = this.#shared
-    const answer = answers.get(question) ?? ask()
+    // The runs for several names share one terminal, so their questions come one after the other.
+    const answer = answers.get(question) ?? Promise.allSettled(answers.values()).then(ask)
     answers.set(question, answer)
     return answer
   }
@@ -236,6 +237,8 @@ export class Session implements Typed {
   ): Promise<Answered<Answer<M>>> {
     const begun = this.io.nowMs()
     const client = await this.#connected()
+    if (client.hello.checksNames !== true)
+      await (await import('./exact-names.ts')).checkForOlder(this, method, params)
     const hint =
       ifSlow === undefined ? undefined : setTimeout(() => this.note(`still waiting; ${ifSlow}`), SLOW_MS)
     const request = { method, params, timeoutMs }

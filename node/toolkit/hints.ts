@@ -30,6 +30,8 @@ const VISITED = new Set([
   'deviceFault',
   'unprotected',
 ])
+/** The suggested commands that may take a bare name only for their own site (node/rpc/exact-names.ts). */
+const EXACT_COMMANDS = / (stop|restart|reset|exec|delete|set|protect|backup|restore|failover|prune|transfer) /
 /** A move that fails with one of these codes has left the VM at its destination. */
 const AFTER_TAKE = new Set(['MOVED_NOT_RUNNING', 'MOVED_WITHOUT_MEMORY', 'CHECK_UNFINISHED'])
 
@@ -43,13 +45,14 @@ export function withHintSites<T>(context: Context, outcome: Outcome<T>, about?: 
   let byName: Map<string, FoundVm[]> | undefined
   const sitesFor =
     ({ name: subject, site }: Subject): SiteOf =>
-    (kind, name) => {
+    (kind, name, command) => {
       if (site === siteName || kind === 'peer') return undefined
       if (kind === 'volume') return site
       byName ??= Map.groupBy(reportedVms(context), (vm) => vm.name)
       const namesakes = byName.get(name) ?? []
       const isThere = name === subject || namesakes.some((vm) => vm.site === site)
-      return isThere && namesakes.some((vm) => vm.site !== site) ? site : undefined
+      const needsSite = EXACT_COMMANDS.test(command) || namesakes.some((vm) => vm.site !== site)
+      return isThere && needsSite ? site : undefined
     }
   const visit = (value: unknown, outer: Subject | undefined, isAdvice: boolean): unknown => {
     if (typeof value === 'string')
@@ -72,7 +75,11 @@ export function withHintSites<T>(context: Context, outcome: Outcome<T>, about?: 
   if (about === undefined) return outcome
   const failure = visit(outcome.failure, about, false) as Failure
   // The suggested commands of errors are built from the field `vm`, so that field gets the site too.
-  if ('vm' in failure && typeof failure.vm === 'string' && sitesFor(about)('vm', failure.vm) !== undefined)
+  if (
+    'vm' in failure &&
+    typeof failure.vm === 'string' &&
+    sitesFor(about)('vm', failure.vm, '') !== undefined
+  )
     return failed({ ...failure, vm: `${about.site}/${failure.vm}` })
   return failed(failure)
 }

@@ -111,7 +111,7 @@ export function reportedVms(context: Context): FoundVm[] {
   return [...own, ...Object.keys(sites).flatMap((site) => others.at(site).filter(({ id }) => !known.has(id)))]
 }
 
-function allPeers({ agreement }: Context): FoundPeer[] {
+export function allPeers({ agreement }: Context): FoundPeer[] {
   const { peers, sites } = agreement.mesh.state
   return Object.values(peers).map(({ id, name, site }) => ({
     id,

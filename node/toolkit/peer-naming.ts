@@ -30,7 +30,9 @@ export const withPeerNames = <T>(mesh: MeshState, outcome: Outcome<T>): Outcome<
   outcome.ok ? ok(visit(mesh, outcome.value, false) as T) : failed(withNames(mesh, outcome.failure))
 
 function withNames<F extends object>(mesh: MeshState, failure: F): F {
-  const names = (JSON.stringify(failure).match(PEER_IDS) ?? []).flatMap((id) => {
+  // Advice to repeat a command with an id is given where the name does not suffice, so that id stays.
+  const text = JSON.stringify(failure).replaceAll(/"the same command with [^"]*/g, '')
+  const names = (text.match(PEER_IDS) ?? []).flatMap((id) => {
     const name = nameOf(mesh, id)
     return name === undefined ? [] : [[id, name] as const]
   })

@@ -120,7 +120,8 @@ export const ON_A_VM: readonly Row[] = [
   [0.7, (d) => `vm set ${d.name} --disk-size 0=${1 + d.dice.below(3)}MiB --now`],
   [
     0.7,
-    (d) => withOne(d, slotted(d.vm.spec).slice(2), ({ slot }) => `vm set ${d.name} --remove-disk ${slot}`),
+    (d) =>
+      withOne(d, slotted(d.vm.spec).slice(2), ({ slot }) => `vm set ${d.name} --remove-disk ${slot} --yes`),
   ],
   [
     3,
@@ -172,29 +173,30 @@ export const ON_A_VM: readonly Row[] = [
   ],
   [0.7, (d) => hasRoom(d) && `vm copy ${d.name} ${d.dice.pick(['db', 'web', 'twin'])}`],
   [0.3, (d) => hasRoom(d) && `vm restore ${d.name} --at ${timeAgo(d, 0)} --as old --yes`],
-  [1, (d) => `vm protect ${d.name} --every ${20 + d.dice.below(30)}s`],
+  [1, (d) => `vm protect ${d.name} --yes --every ${20 + d.dice.below(30)}s`],
   [
     1.5,
     (d) =>
-      `vm protect ${d.name} --replica ${d.dice.pick([neighbour(d), neighbour(d), anySite(d)])} --rpo 45s --failover manual --no-standby`,
+      `vm protect ${d.name} --replica ${d.dice.pick([neighbour(d), neighbour(d), anySite(d)])} --rpo 45s --failover manual --no-standby --yes`,
   ],
   [
     2.5,
     (d) =>
-      `vm protect ${d.name} --rpo 0 --failover ${d.dice.pick(['automatic', 'automatic', 'manual'])} --detach`,
+      `vm protect ${d.name} --yes --rpo 0 --failover ${d.dice.pick(['automatic', 'automatic', 'manual'])} --detach`,
   ],
-  [0.4, (d) => `vm protect ${d.name} --replica ${OFFICE} --rpo 45s --detach`],
-  [0.3, (d) => `vm protect ${d.name} --none`],
+  [0.4, (d) => `vm protect ${d.name} --yes --replica ${OFFICE} --rpo 45s --detach`],
+  [0.3, (d) => `vm protect ${d.name} --none --yes`],
   [
     0.6,
-    (d) => `vm protect ${d.name} ${d.dice.pick(['--off', '--no-replicas', '--no-standby', '--inherit'])}`,
+    (d) =>
+      `vm protect ${d.name} --yes ${d.dice.pick(['--off', '--no-replicas', '--no-standby', '--inherit'])}`,
   ],
   [1, (d) => d.at.terms.site === OFFICE && `vm replica delete ${d.name} --yes`],
   [3, (d) => `vm backup ${d.name} --to ${place(d)} --plain`],
   [
     1.5,
     (d) =>
-      `vm backup ${d.name} --to ${d.dice.pick(PLACES)} --plain ${d.dice.pick(['--every 1m', '--every 2m', '--off'])}`,
+      `vm backup ${d.name} --yes --to ${d.dice.pick(PLACES)} --plain ${d.dice.pick(['--every 1m', '--every 2m', '--off'])}`,
   ],
   [
     3,
@@ -233,7 +235,7 @@ export const ON_A_VM: readonly Row[] = [
 export const ON_A_LOST_VM: readonly Row[] = [
   [5, (d) => `vm failover ${d.vm.address} --force --yes ${maybe(d, '--early', 0.5)}`],
   [1.5, (d) => hasRoom(d) && `vm failover ${d.vm.address} --as ${d.dice.pick(NAMES)} --yes`],
-  [1, (d) => `vm failover --host ${d.vm.host.terms.name} --force --yes`],
+  [1, (d) => `vm failover --host ${d.vm.site}/${d.vm.host.terms.name} --force --yes`],
   [2, (d) => `vm delete ${d.vm.address} ${maybe(d, '--force', 0.7)} --yes`],
   [2, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],
   [2, (d) => `vm set ${d.vm.address} --cpus ${1 + d.dice.below(4)} --queue --expires 2m`],
@@ -270,7 +272,7 @@ export const ON_THE_MESH: readonly Row[] = [
       withOne(
         d,
         drained(d).filter((name) => name.startsWith('harbour')),
-        (name) => `peer remove ${name} --yes`,
+        (name) => `peer remove harbour/${name} --yes`,
       ),
   ],
   [1, (d) => `peer label ${anyHost(d)} rack=${1 + d.dice.below(2)}`],
@@ -288,7 +290,7 @@ export const ON_THE_MESH: readonly Row[] = [
   [
     1,
     (d) =>
-      `policy apply --site ${d.vm.site} ${piped({ mode: d.dice.pick(['recommend', 'confirm', 'auto']), even: d.dice.chance(0.5) })}`,
+      `policy apply --yes --site ${d.vm.site} ${piped({ mode: d.dice.pick(['recommend', 'confirm', 'auto']), even: d.dice.chance(0.5) })}`,
   ],
   [
     1,
@@ -303,7 +305,7 @@ export const ON_THE_MESH: readonly Row[] = [
   [0.5, (d) => `raft transfer --to ${anyHost(d)}`],
   [0.5, (d) => `site witness hill ${d.dice.pick([`${OFFICE}-1`, 'cove-1', '--remove'])}`],
   [1.5, (d) => d.shops.areLimited && `site grant ${anyShop(d)} --site ${anySite(d)} ${maybe(d, '--undo')}`],
-  [0.5, (d) => `site protect ${d.dice.pick(['--every 40s', '--off'])}`],
+  [0.5, (d) => `site protect --yes ${d.dice.pick(['--every 40s', '--off'])}`],
   [0.5, (d) => `site recover ${d.vm.site} --to ${OFFICE} --drill --yes`],
   [0.7, (d) => `site evacuate ${d.vm.site} --to ${anySite(d)} ${maybe(d, '--detach')}`],
   [4, (d) => withOne(d, awaiting(d), (site) => `site return ${site} ${maybe(d, '--detach')}`)],
@@ -359,8 +361,12 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'backup disconnect /tape',
     'vm delete ledger --yes',
   ],
-  ['backup verify /nas --plain', 'site protect --every 40s', 'site protect --off'],
-  [`policy apply ${piped({ even: true })}`, `policy apply ${piped({ spare: true })}`, 'policy rollback'],
+  ['backup verify /nas --plain', 'site protect --every 40s', 'site protect --off --yes'],
+  [
+    `policy apply --yes ${piped({ even: true })}`,
+    `policy apply --yes ${piped({ spare: true })}`,
+    'policy rollback',
+  ],
   [
     ...['1s', '2s'].map(
       (bake) =>
@@ -380,12 +386,21 @@ export const ERRANDS: readonly (readonly string[])[] = [
   ['peer sleep harbour-3', 'peer wake harbour-3'],
   [
     'vm create diary --site harbour --image base',
-    `vm protect harbour/diary --every 5s --keep ${SHORTEST_KEEP_MS / 1_000}s --replica ${OFFICE} --rpo 45s`,
+    `vm protect harbour/diary --every 5s --keep ${SHORTEST_KEEP_MS / 1_000}s --replica ${OFFICE} --rpo 45s --yes`,
   ],
   [
     'image pin base --copies 3 --timeout 1m',
     'image copies',
     'image pin base --copies 2 --timeout 1m',
     'image unpin base',
+  ],
+  // Two sites have a VM of one name. Whichever site types this, it can end only its own.
+  [
+    'vm create memo --site harbour --image base',
+    `vm create memo --site ${OFFICE} --image base`,
+    'vm delete memo --yes',
+    'vm stop memo --kill',
+    'vm delete memo --yes',
+    `vm delete harbour/memo ${OFFICE}/memo --yes`,
   ],
 ]

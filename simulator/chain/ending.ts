@@ -198,7 +198,7 @@ async function bury(chain: Chain, host: SimHost): Promise<void> {
     for (const { address } of stranded()) await type(chain, survivor, `vm delete ${address} --force --yes`)
   }
   if (office.node?.context.agreement.mesh.state.peers[id] !== undefined)
-    await type(chain, office, `peer remove ${name} --force --yes`)
+    await type(chain, office, `peer remove ${site}/${name} --force --yes`)
   if (survivor !== undefined) return
   await type(chain, office, `site remove ${site} --force --yes`)
   shops.close(site)
@@ -235,7 +235,7 @@ async function plugSpare(chain: Chain, dead: SimHost): Promise<boolean> {
   const early = shops.world.seed % 3 === 0 ? '--early' : ''
   const { code, out } = await chain.type(
     office,
-    `token create --replaces ${dead.terms.name} --force ${early} --yes`,
+    `token create --replaces ${dead.terms.site}/${dead.terms.name} --force ${early} --yes`,
   )
   if (code !== 0) return false
   const box = shops.unbox(dead)
@@ -274,7 +274,7 @@ async function replace(chain: Chain, dead: SimHost): Promise<void> {
   await terminals.wait((done) => shops.cluster.join(box, office, done))
   await terminals.sleep(POLL_MS)
   await type(chain, office, `peer label ${box.terms.name} floor=shop`)
-  await type(chain, office, `peer remove ${dead.terms.name} --force --yes`)
+  await type(chain, office, `peer remove ${dead.terms.site}/${dead.terms.name} --force --yes`)
   await terminals.sleep(CALM_MS)
   await checkNamed(chain)
 }

@@ -34,6 +34,13 @@ const REFUSALS = new Set([2, 3, 8])
 const REFUSING_CODES =
   /^(FAILOVER_NO_MAJORITY|HOST_ALIVE|HOST_SILENT|SITE_ALIVE|SITE_JUST_SILENT|TWIN_RUNS|VM_UNKNOWN|VOLUME_REFUSED|VOLUME_STRANDED|NAME_TAKEN)$/
 
+/**
+ * Matches the commands in which a bare name means only a VM of the site where they are typed. What such a command does to
+ * a namesake is explained by no command, so the checkers flag it.
+ */
+export const OWN_SITE_ONLY =
+  /^vm (delete|stop|restart|reset|restore|protect|snapshot (delete|restore)|replica delete)\b/
+
 /** The time from the commit of an automatic takeover until the new site's log has the VM. */
 const TAKEOVER_MS = 10_000
 
@@ -137,7 +144,8 @@ export class Orders {
       }
   }
 
-  #resolve({ about, at, command, vms }: Order): void {
+  #resolve({ about, at, command, flag, vms }: Order): void {
+    const mayGuess = !OWN_SITE_ONLY.test(command) || flag('as') !== undefined
     const present = [...this.#shops.vms().values()]
     // Former VMs count too, because backups and replicas outlive their VM and keep its old name.
     const former = [...this.#known.values()]
@@ -151,7 +159,7 @@ export class Orders {
         command === 'backup prune' &&
         !this.#shops.vms().has(id) &&
         found.some((vm) => isSameMachine(vm.id, id))
-      return former.filter((vm) => isMeant(vm) || vm.record.name === name || isEarlierSelf(vm))
+      return former.filter((vm) => isMeant(vm) || (mayGuess && vm.record.name === name) || isEarlierSelf(vm))
     }
     // The recovery of a site that is cut off also brings back what was deleted there meanwhile.
     const deleted = command === 'site recover' ? former.filter(({ id }) => !this.#shops.vms().has(id)) : []

@@ -102,12 +102,13 @@ export async function outgrowHost(
 const PROTECTIONS: Readonly<Record<Exclude<Protection, 'none'>, (stage: Stage) => string>> = {
   snapshot: ({ name }) => `vm snapshot create ${name} ${SNAPSHOT}`,
   replica: ({ name, vm }) =>
-    `vm protect ${name} --replica ${vm().site} --rpo 2m --failover manual --no-standby`,
+    `vm protect ${name} --replica ${vm().site} --rpo 2m --failover manual --no-standby --yes`,
   'far-replica': ({ name }) =>
-    `vm protect ${name} --replica ${OFFICE} --rpo 2m --failover manual --no-standby`,
-  copy: ({ name }) => `vm protect ${name} --rpo 0 --failover manual --detach`,
-  armed: ({ name }) => `vm protect ${name} --rpo 0 --failover automatic --detach`,
-  'site-armed': ({ name }) => `vm protect ${name} --replica ${OFFICE} --rpo 30s --failover site --detach`,
+    `vm protect ${name} --replica ${OFFICE} --rpo 2m --failover manual --no-standby --yes`,
+  copy: ({ name }) => `vm protect ${name} --rpo 0 --failover manual --detach --yes`,
+  armed: ({ name }) => `vm protect ${name} --rpo 0 --failover automatic --detach --yes`,
+  'site-armed': ({ name }) =>
+    `vm protect ${name} --replica ${OFFICE} --rpo 30s --failover site --detach --yes`,
 }
 
 const attach: Act = ({ fresh, name, type }) => type(`vm set ${name} --volume ${fresh('v')}`)
@@ -126,7 +127,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
   async 'two backup rules at once'({ dice, name, shops, type }) {
     await Promise.all(
       PLACES.map((place) =>
-        type(`vm backup ${name} --to ${place} --plain --every 2m`, dice.pick(shops.cluster.hosts)),
+        type(`vm backup ${name} --to ${place} --plain --every 2m --yes`, dice.pick(shops.cluster.hosts)),
       ),
     )
   },

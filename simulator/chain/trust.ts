@@ -64,5 +64,5 @@ export async function loseOffice(chain: Chain): Promise<void> {
   for (const host of shops.up())
     if (generationAt(host) !== generationAt(heir))
       flag('no way out', host.terms.name, 'does not follow the confirmed recovery')
-  await type(heir, `peer remove ${office.terms.name} --stolen --since 1s --yes`)
+  await type(heir, `peer remove ${office.terms.site}/${office.terms.name} --stolen --since 1s --yes`)
 }

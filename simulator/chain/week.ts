@@ -24,6 +24,7 @@ import { outgrowHost, playPlot, type Stage } from './plots.ts'
 import { FLEET, OFFICE, type Vm } from './shops.ts'
 import { drawTill, type Till } from './traits.ts'
 import { upgradeHosts } from './upgrades.ts'
+import { OWN_SITE_ONLY } from './orders.ts'
 
 /** The phase of random commands lasts at least this many virtual ms, and until this many commands were typed. */
 const LEAST = { ms: 80_000, commands: 110 }
@@ -62,6 +63,7 @@ const EARLY_MS = 5_000
 export class Week {
   readonly #chain: Chain
   readonly #dice: Random
+  readonly #repeats: Random
   readonly #till: Till
   /** The kinds of commands that this seed leaves out, so that the remaining kinds are combined more often. */
   readonly #omitted: ReadonlySet<Row>
@@ -81,6 +83,7 @@ export class Week {
     const share = dice.pick([0, 0.4, 0.75])
     this.#chain = chain
     this.#dice = dice
+    this.#repeats = chain.shops.world.random('repeats')
     this.#till = drawTill(dice)
     this.#omitted = new Set([...ON_A_VM, ...ON_THE_MESH].filter(() => dice.chance(share)))
   }
@@ -340,7 +343,12 @@ export class Week {
       const line = weighted(dice, kept)(desk)
       if (typeof line !== 'string') continue
       const isReserved = line.includes('fleet') && this.#reserved.has(`${this.#till.pilot}/${FLEET}`)
-      if (!isReserved) return this.#type(at, line)
+      if (isReserved) continue
+      await this.#type(at, line)
+      // An operator, or a script that is run again, repeats a command. By then its name may be only another site's.
+      if (OWN_SITE_ONLY.test(line) && this.#repeats.chance(line.startsWith('vm delete') ? 0.7 : 0.1))
+        await this.#type(at, line)
+      return
     }
   }
 

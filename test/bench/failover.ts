@@ -62,8 +62,8 @@ const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
         await site.counted(COMMITS_STEPS)
         paired.push(await writeMs(site))
         print(`alone ${alone.at(-1)?.toFixed(2)} ms, paired ${paired.at(-1)?.toFixed(2)} ms`)
-        await site.type(host, `vm set ${VM} --failover manual`)
-        await site.type(host, `vm protect ${VM} --none`)
+        await site.type(host, `vm set ${VM} --failover manual --yes`)
+        await site.type(host, `vm protect ${VM} --none --yes`)
         await until('the copy to end', async () => (await site.view(host))?.copy === undefined)
       }
       const without = quantile(alone, 0.5)

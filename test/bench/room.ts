@@ -34,7 +34,7 @@ const CASES: Readonly<Record<string, (mib: number, options: Options) => Promise<
       }),
     )
     await atRest('at the standby afterwards', 'heron')
-    await hosts.type('vm protect web --none')
+    await hosts.type('vm protect web --none --yes')
     const before = await hosts.hashOfData('quay')
     // This machine then needs room for two copies, and not for three.
     await hosts.type('image prune --yes', 'heron')

@@ -39,7 +39,7 @@ longSerial('an overload is recommended against, and then mended', async (t) => {
   }
   t.regex(await type('vm explain idle'), /no licence/)
 
-  await type('policy apply -', 'lasts: 20s\nthresholds: { move: 15% }\n')
+  await type('policy apply - --yes', 'lasts: 20s\nthresholds: { move: 15% }\n')
   const problems = async (): Promise<string[]> =>
     (await mesh.ask<StatusView>(heron, 'status')).problems.map(({ kind }) => kind)
   await until('a recommendation', async () => (await problems()).includes('steps-recommended'), 120_000)
@@ -49,7 +49,7 @@ longSerial('an overload is recommended against, and then mended', async (t) => {
   const policy = (await type('policy show')).replace('# mode: recommend', 'mode: auto')
   t.regex(await type('policy test -', 'thresholds: { move: 200% }'), /current +\w+ +1 .*new +\w+ +0 /s)
 
-  await type('policy apply -', policy)
+  await type('policy apply - --yes', policy)
   const jobs = async (): Promise<JobView[]> =>
     (await mesh.ask<JobView[]>(heron, 'job.list')).filter(({ kind }) => kind === 'rebalance')
   await until('the move', async () => (await jobs()).some(({ state }) => state !== 'running'), 120_000)
@@ -62,7 +62,7 @@ longSerial('an overload is recommended against, and then mended', async (t) => {
 
   await type('policy rollback 0')
   t.is((await jobs()).length, 1)
-  await type('policy apply -', 'lasts: 20s')
+  await type('policy apply - --yes', 'lasts: 20s')
   writeFileSync(opinion, '{"scores": [{"host": "heron", "points": 200}]}')
   t.regex(await type('rebalance'), /idle +quay +heron.*rebalanced harbour/s)
 })

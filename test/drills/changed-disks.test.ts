@@ -66,7 +66,7 @@ test('disks change at the next start and at once, move live, and come back from 
   t.deepEqual(await disks(), ['disk0.raw 80', 'disk1.raw 1 one'])
   await typed('vm restart web --kill')
   await typed('vm set web --now --cdrom two')
-  await typed('vm set web --remove-disk 1 --disk-size 2=4MiB')
+  await typed('vm set web --remove-disk 1 --disk-size 2=4MiB --yes')
   t.deepEqual(await disks(), ['disk0.raw 80', 'disk1.raw 3 one', 'disk2.raw 2 two', 'disk3.iso 2 two'])
   await typed('vm restart web --kill')
   t.deepEqual(await disks(), ['disk0.raw 80', 'disk2.raw 4 two', 'disk3.iso 2 two'])

@@ -39,7 +39,7 @@ test('every row that was acknowledged before a point is in it, byte for byte', a
   }
 
   void client.write()
-  await typed(crane, `vm protect ${VM} --every 5s --keep 15s --replica ${mast.name} --rpo 15s`)
+  await typed(crane, `vm protect ${VM} --every 5s --keep 15s --replica ${mast.name} --rpo 15s --yes`)
   const first = await nextPoint(mast)
   const beforeSnapshot = client.acknowledged
   await typed(crane, `vm snapshot create ${VM} early --no-freeze`)
@@ -57,7 +57,7 @@ test('every row that was acknowledged before a point is in it, byte for byte', a
   }
   const beforeReplica = client.acknowledged
   await nextPoint(mast)
-  await typed(crane, `vm protect ${VM} --no-replicas`)
+  await typed(crane, `vm protect ${VM} --no-replicas --yes`)
   // The host's own copy expires, so the restore downloads it.
   const isOnlyThere = async (): Promise<boolean> => (await heldBy(mast)).at(-1)?.holders.length === 1
   await until('the newest replica to be the only copy', isOnlyThere, STEP_MS)

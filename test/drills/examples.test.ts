@@ -64,20 +64,20 @@ ava.serial.before(async (t) => {
 })
 ava.after.always(() => mesh.close())
 
-test('OpenTofu creates a VM, changes it in place, and deletes it', async (t) => {
+test('OpenTofu creates a VM, changes it in place, refuses another name, and deletes it', async (t) => {
   const tofu = fromConda('opentofu', 'tofu')
-  const apply = (memory: string): Promise<string> =>
+  const apply = (memory: string, name = 'wiki', ending = ''): Promise<string> =>
     sh(
       'tofu',
       `cat >main.tf <<END
 module "wiki" {
   source = "${EXAMPLES}/opentofu"
-  name   = "wiki"
+  name   = "${name}"
   site   = "harbour"
   spec   = { memory = "${memory}", disks = [{ image = "tiny" }] }
 }
 END
-      ${tofu} init -no-color && ${tofu} apply -auto-approve -no-color`,
+      ${tofu} init -no-color && ${tofu} apply -auto-approve -no-color ${ending}`,
     )
   await apply('32MiB')
   const before = await vmNamed(mesh, quay, 'wiki')
@@ -85,6 +85,9 @@ END
   t.regex(await apply('32MiB'), /No changes/)
   await apply('48MiB')
   t.like(await vmNamed(mesh, quay, 'wiki'), { id: before?.id, memoryMiB: 48 })
+  t.regex(await apply('48MiB', 'notes', '2>&1 || true'), /This module manages harbour\/wiki/)
+  t.like(await vmNamed(mesh, quay, 'wiki'), { id: before?.id })
+  t.regex(await apply('48MiB'), /No changes/)
   await sh('tofu', `${tofu} destroy -auto-approve`)
   t.is(await vmNamed(mesh, quay, 'wiki'), undefined)
 })

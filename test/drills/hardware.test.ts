@@ -171,7 +171,7 @@ test.serial('a guest without virtio keeps its TPM and its disks wherever it goes
   await till.boots(() => mesh.kill(b).then(() => killGuests(b)))
   await has('c0ffee03')
 
-  await type(a, 'vm protect till --none --failover manual')
+  await type(a, 'vm protect till --none --failover manual --yes')
   await write('c0ffee04')
   await till.boots(() => type(a, 'vm move till --to hq --mode cold'))
   await has('c0ffee04')

@@ -80,7 +80,7 @@ test.serial('root at a shop is refused all that concerns others, and gets none o
     ]),
     'vm move north/till --to office --yes',
     'image pull south/till-disk0 --as theirs',
-    'peer remove office-1 --force --yes',
+    'peer remove office/office-1 --force --yes',
     'peer drain south-1',
     'site grant north --trusted',
     'token create',
@@ -126,8 +126,8 @@ test.serial('the office follows no recovery at a shop, and removes its host as s
   await done('north', 'raft recover --group mesh --take-over --yes')
   await mesh.up(peers['north']!)
   await until('a warning', async () => (await done('office', 'status')).includes('has a recovered log'))
-  await done('north', 'peer remove office-1 --force --yes')
-  const { err } = must(await type('office', 'peer remove north-1 --stolen --yes'))
+  await done('north', 'peer remove office/office-1 --force --yes')
+  const { err } = must(await type('office', 'peer remove north/north-1 --stolen --yes'))
   t.regex(err, /secrets of the VMs at north: till/)
   await done('office', 'vm restart south/till --kill')
   await until(

@@ -130,7 +130,7 @@ test.serial(
     // Out by force, without a word to it; and in again.
     await mesh.kill(ebb)
     const removing = performance.now()
-    const removed = await mesh.godwit(dune, ['peer', 'remove', 'ebb', '--force', '--yes', '-o', 'json'])
+    const removed = await mesh.godwit(dune, ['peer', 'remove', 'shore/ebb', '--force', '--yes', '-o', 'json'])
     t.is(removed.code, 0, removed.err)
     t.true(performance.now() - removing < 3_000)
     t.false((await mesh.ask<PeerView[]>(dune, 'peer.list')).some(({ name }) => name === 'ebb'))

@@ -72,5 +72,5 @@ test('a VM is taken over in its site, and forked at another one', async (t) => {
   t.true((await firstCount(mast, itemOf<{ result: { id: string } }>(forked).result.id)) >= later)
   await typed(mast, 'vm replica list')
   await typed(mast, 'vm replica delete harbour/web --before 1s --yes')
-  await typed(mast, 'vm protect hill/web --no-replicas')
+  await typed(mast, 'vm protect hill/web --no-replicas --yes')
 })

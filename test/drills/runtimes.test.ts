@@ -119,7 +119,7 @@ drill('workloads of Podman in a mesh', async (t) => {
   await refused('doctor', /podman: describe: the program .* does not exist/)
   await ok('vm set web --memory 96MiB')
   t.regex((await vmNamed(mesh, heron, 'web'))?.copy?.why ?? '', /none of its disks/)
-  await ok('site protect --rpo off')
+  await ok('site protect --rpo off --yes')
   for (const line of [
     ...[
       'logs web',

@@ -149,7 +149,7 @@ drill('site return sends only what has changed, and the VM is armed at home agai
 drill('a site that is cut off cannot end the failover, and says that the VM is still armed', async (t) => {
   t.timeout(TEST_MS)
   loss = await sites.lose(await sites.armed(), 'cut off', 0)
-  const { code, err } = await sites.mesh.godwit(crane, 'vm protect web --failover manual'.split(' '))
+  const { code, err } = await sites.mesh.godwit(crane, 'vm protect web --failover manual --yes'.split(' '))
   t.log(err)
   t.is(code, 4)
   t.regex(err, /web is still armed/)

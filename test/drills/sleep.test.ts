@@ -130,7 +130,7 @@ drill('the busy VM moves once; the load falls, and a host sleeps; a new VM wakes
   writeFileSync(policy, POLICY)
   await type(crane, `image import spin ${disk}`)
   await type(crane, 'vm create busy --image spin --memory 64MiB --cpus 1 --host crane')
-  await type(crane, `policy apply ${policy}`)
+  await type(crane, `policy apply ${policy} --yes`)
   const moved = async (): Promise<string[]> =>
     (await mesh.ask<Answer<'job.list-all'>>(crane, 'job.list-all')).jobs.flatMap(
       ({ kind, state, subject, toPeer }) =>

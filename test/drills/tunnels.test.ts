@@ -133,7 +133,7 @@ drill(
       const groups = await lab.sites.mesh.ask<GroupView[]>(lab.sites.peer('tower'), 'raft.list')
       return groups.some(({ group, leader }) => group === 'mesh' && /quay|tower/.test(leader))
     })
-    await lab.sites.godwit('tower', 'peer remove mast --force --yes')
+    await lab.sites.godwit('tower', `peer remove ${lab.sites.peer('mast').site}/mast --force --yes`)
     await until('the key to end', async () => !(await hasKey('quay')))
     t.false(await lab.answers())
     await lab.sites.godwit('quay', 'vm stop one --kill')

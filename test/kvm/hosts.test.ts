@@ -91,7 +91,7 @@ test('a snapshot with memory is restored', async (t) => {
 })
 
 test('its standby takes over with the same disk', async (t) => {
-  await host.godwit('vm protect web --rpo 0 --failover manual --detach')
+  await host.godwit('vm protect web --rpo 0 --failover manual --detach --yes')
   await host.awaits(`godwit vm show web --json | grep -q '"state": *"\\(in-sync\\|armed\\)"'`)
   const before = await count()
   await host.do(

@@ -183,7 +183,7 @@ export const addDisk = diskChange('vm set --add-disk', (disks) => [
 ])
 export const removeDisk = diskChange('vm set --remove-disk', (disks) => {
   const slot = slotOfSize(disks, LEAVING_MIB)
-  return [['--remove-disk', String(slot)], slot]
+  return [['--remove-disk', String(slot), '--yes'], slot]
 })
 
 export const rename: Step = {

@@ -30,7 +30,7 @@ test.serial('token create --sites replaces each file whose token is dead, and sa
     await shops.type(`token revoke ${tokenOf(shops, 'revoked').id}`)
     await shops.plugs('kept', tokenOf(shops, 'joined'))
     ;(await shops.plugs('gone', tokenOf(shops, 'used'))).box.cutPower()
-    await shops.type('peer remove gone --stolen --yes')
+    await shops.type('peer remove used/gone --stolen --yes')
     const foreign = { ...tokenOf(shops, 'foreign'), mesh: '01J00000000000000000000001' }
     writeFileSync(fileOf(shops, 'foreign'), encodeToken(foreign))
     writeFileSync(fileOf(shops, 'cut'), readFileSync(fileOf(shops, 'cut')).subarray(0, 90))

@@ -64,7 +64,7 @@ class Keepers extends Mesh {
   remove(name: string): void {
     this.host(name).cutPower()
     this.run(90_000)
-    must(this.typed('aa-1', 'peer.remove', { name, force: true }))
+    must(this.typed('aa-1', 'peer.remove', { name: `${name.slice(0, 2)}/${name}`, force: true }))
   }
 }
 
@@ -124,7 +124,7 @@ test.serial(
     t.regex(await mesh.type('image pull bb/own --dry-run', 'cc-1'), /^0 /)
     t.regex(await mesh.type('image pull bb/own', 'cc-1'), /^0 /)
     t.regex(await mesh.type('image rename own other', 'cc-1'), /^0 /)
-    must(mesh.typed('aa-1', 'peer.remove', { name: 'bb-1', force: true }))
+    must(mesh.typed('aa-1', 'peer.remove', { name: 'bb/bb-1', force: true }))
     t.regex(await mesh.type('site remove bb --yes'), /^0 /)
     t.regex(await mesh.type('image pull own', 'dd-1'), /^0 /)
 

@@ -438,7 +438,7 @@ test.serial(
   'a removed peer is refused everything, from the entry on, and the tokens that it made are revoked',
   (t) => {
     mesh.value('cc-1', 'token.create', { site: '', expiryMs: 60_000 })
-    mesh.value('aa-1', 'peer.remove', { name: 'cc-1', force: true, dryRun: false })
+    mesh.value('aa-1', 'peer.remove', { name: 'cc/cc-1', force: true, dryRun: false })
     const { tokens } = mesh.context('aa-1').agreement.mesh.state
     t.deepEqual(
       Object.values(tokens).flatMap(({ issuer, state }) => (issuer === cc1 ? [state] : [])),

@@ -142,7 +142,7 @@ for (const hosts of [1, 3])
         await shops.opens(TILL.replace(/secrets.*\n/, '').replace(/ {2}cloudInit.*\n/, ''))
         for (const host of shops.cluster.hostsOf('shop')) host.cutPower()
         for (const { terms } of shops.cluster.hostsOf('shop'))
-          await shops.type(`peer remove ${terms.name} --stolen --yes`)
+          await shops.type(`peer remove shop/${terms.name} --stolen --yes`)
         const { box } = await shops.plugs('box', await shops.token('--site shop'))
         await isLed(shops, box)
         for (const advice of ['peer label shop/box floor=shop', 'vm failover shop/till --force']) {

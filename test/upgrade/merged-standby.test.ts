@@ -112,7 +112,7 @@ longSerial(
     await run('vm protect web --replica buoy --detach')
     await copyIs('web', 'in-sync')
     t.is((await vm('web'))?.copy?.at, 'buoy')
-    await run('vm protect mail --rpo off')
+    await run('vm protect mail --rpo off --yes')
     await run('vm snapshot create mail taken')
     await run(`vm backup mail --to ${join(mesh.folder, 'backups')}`)
     await run('vm stop mail --kill')

@@ -45,7 +45,7 @@ for (const release of [FIRST, SECOND])
     await mesh.upgrade(quay)
     await until('the new level', async () => (await run('vm protect db --every 1h')).code === 0, STEP_MS)
     t.regex((await run('vm move db --to mast')).err, /FEATURE_OFF|does not know protect/)
-    must(await run('vm protect db --default'))
+    must(await run('vm protect db --default --yes'))
     for (const name of ['one', 'two']) must(await run(`vm snapshot create db ${name}`))
     await moveToMast(db.id, 'db')
 

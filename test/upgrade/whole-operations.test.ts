@@ -24,14 +24,14 @@ longSerial('rules, a restore in place and a rollback work with an older peer', a
 
   for (const peer of [old, mast]) {
     const place = join(mesh.folder, `backups-${peer.name}`)
-    t.regex(await type(peer, 'vm protect web --keep 9d'), /3h.*9d/s)
+    t.regex(await type(peer, 'vm protect harbour/web --keep 9d --yes'), /3h.*9d/s)
     await type(peer, `vm backup web --to ${place} --plain`)
     await mesh.ask(old, 'vm.set', { name: 'web', changes: { memoryMiB: 48 } })
-    t.regex(await type(peer, `backup restore ${place} web --yes`), /restored web/)
+    t.regex(await type(peer, `backup restore ${place} harbour/web --yes`), /restored web/)
     t.like(await mesh.ask(old, 'vm.show', { name: 'web' }), { spec: { memoryMiB: 32 } })
-    t.regex(await type(peer, `vm backup web --to ${place} --every 1d`), /\b1d\b/)
-    t.notRegex(await type(peer, `vm backup web --to ${place} --off`), /\b1d\b/)
-    t.regex(await type(peer, 'vm protect web --default'), /rule of its site/)
+    t.regex(await type(peer, `vm backup harbour/web --to ${place} --every 1d`), /\b1d\b/)
+    t.notRegex(await type(peer, `vm backup harbour/web --to ${place} --off --yes`), /\b1d\b/)
+    t.regex(await type(peer, 'vm protect harbour/web --default --yes'), /rule of its site/)
   }
 
   const file = join(mesh.folder, 'till.yml')

@@ -22,6 +22,11 @@ resource "terraform_data" "vm" {
     command     = "godwit vm delete \"$VM\" --yes || test $? = 8"
     environment = { VM = self.input }
   }
+
+  # Another name or site would replace this resource, and so delete the VM. The next resource refuses it instead.
+  lifecycle {
+    ignore_changes = [input, triggers_replace]
+  }
 }
 
 resource "terraform_data" "spec" {
@@ -30,5 +35,12 @@ resource "terraform_data" "spec" {
   provisioner "local-exec" {
     command     = "printf %s \"$DOCUMENT\" | godwit apply -f - --yes --overwrite"
     environment = { DOCUMENT = local.document }
+  }
+
+  lifecycle {
+    precondition {
+      condition     = terraform_data.vm.input == "${var.site}/${var.name}"
+      error_message = "This module manages ${terraform_data.vm.input}. To keep the VM under another name or at another site: godwit vm rename or godwit vm move, then tofu state rm with this module, then tofu apply."
+    }
   }
 }

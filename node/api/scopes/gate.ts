@@ -21,6 +21,7 @@ import { type Demand, sameRequest } from '../signers/requests.ts'
 import { deny } from './request.ts'
 import { needsAdmin, ruleOf } from './table.ts'
 import type { Context } from '../../features/context.ts'
+import { whyNotAsChecked } from '../exact-names.ts'
 
 export type Asking = {
   readonly method: Method
@@ -42,6 +43,7 @@ const jobsStarted = new WeakMap<Rights, Set<string>>()
 export function askWith(context: Context, rights: Rights, { done, method, params, send }: Asking): void {
   function* answer(): Routine<unknown> {
     const admitted = yield* admit(context, rights, method, params)
+    refuseIf(whyNotAsChecked(context, { method, params }, admitted.params, rights.site))
     return admitted.shown(yield* waitFor((answered) => send(admitted.params, answered)))
   }
   context.bugs.runner(method).run(answer(), done)

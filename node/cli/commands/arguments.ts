@@ -1,7 +1,7 @@
 /** Arguments that several commands have. */
 export const VM = {
   name: 'vm',
-  summary: 'name, site/name, or id; the first characters of an id suffice',
+  summary: 'name, site/name or id',
   complete: 'vm',
 } as const
 

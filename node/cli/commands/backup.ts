@@ -15,9 +15,10 @@ import { VMS } from './arguments.ts'
 import { ACCESS, openRepository, PLACE, placeOf, SAVED_VM, WHERE } from './backup-access.ts'
 import { BACKUP_FILES } from './vm-files.ts'
 import { finish, runJob } from './job.ts'
-import { checkKeep } from './keep-flag.ts'
+import { checkKeep, refuseMisreadKeep } from './keep-flag.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH, restore } from './vm-restore.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
+import { confirmedRule } from '../losses.ts'
 
 /** The most VMs that an error message lists. */
 const CHOICES_MAX = 8
@@ -61,6 +62,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       { flags: '--new', summary: 'start new backups where earlier ones are gone, or no disk is mounted' },
       DETACH,
     ],
+    destroys: { what: 'with --off or a shorter --keep, the regular backups that the VM has' },
     examples: [
       ['vm backup web --to /mnt/usb', 'once'],
       [
@@ -265,6 +267,8 @@ async function setRule(
   // The rule is checked by a dry run first, so that a refused rule does not leave a new repository behind.
   const changes = terms && specChangesFor(shown, { addBackup: { to, via: vm.host, ...terms } })
   if (changes) await session.get('vm.set', { name, changes, dryRun: true })
+  const planned = terms ? { addBackup: { to, via: vm.hostId, ...terms } } : { removeBackup: to }
+  if (!(await confirmedRule(session, name, shown, planned))) return 1
   const addBackup = terms && { to, via: (await openRepository(session, to, true)).via, ...terms }
   const { backups = [] } = await changeRule(session, name, addBackup ? { addBackup } : { removeBackup: to })
   const rules = backups.map((rule) => ({ vm: vm.name, ...rule }))
@@ -383,6 +387,7 @@ async function checkSiteIsHeeded(session: Session, path: string): Promise<void> 
 
 /** Returns no question for a prune that only frees space. */
 function pruneQuestion(session: Session): string | undefined {
+  refuseMisreadKeep(session)
   const keep = session.text('keep')
   const point = session.text('point')
   if (point !== undefined) return `Delete backup ${point}?`

@@ -90,6 +90,7 @@ export const BALANCE_COMMANDS: readonly Command[] = [
     about: 'Keys that the file lacks get their defaults. docs/POLICY.md lists them.',
     arguments: [FILE],
     options: [FILE_FLAG, SITE, DRY_RUN],
+    destroys: { what: 'the settings that the file leaves out' },
     examples: [
       ['policy apply policy.yaml', 'at the site of this peer'],
       ['policy apply policy.yaml --dry-run', 'check the file, and show what it changes'],

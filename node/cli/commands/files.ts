@@ -1,7 +1,7 @@
 /** Commands for files that describe VMs, networks, policies, projects and fleets. What they do is in node/cli/files/. */
 import { jsonText } from '../../base/text.ts'
 import type { Command, OptionRow } from '../command.ts'
-import { DRY_RUN, YES } from '../input/confirmation.ts'
+import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 
 const KINDS = ['vm', 'network', 'policy', 'project', 'fleet'] as const
@@ -55,9 +55,11 @@ export const FILE_COMMANDS: readonly Command[] = [
       { flags: '--wait', summary: 'wait until the rollouts of the fleets have ended' },
       { flags: '--detach', summary: 'return without waiting until new VMs run' },
       { flags: '--no-start', summary: 'leave new VMs off, so that `vm cp` can fill them first' },
-      { ...YES, summary: 'download an image that only another site has without a question' },
       DRY_RUN,
     ],
+    destroys: {
+      what: "the protection that the files end or shorten, and the settings that a policy's file leaves out",
+    },
     examples: [
       ['apply -f shops', 'all files of a folder'],
       ['apply -f shops --prune', 'after rows were removed from a table'],

@@ -5,10 +5,14 @@ import type { Session } from '../session.ts'
 
 /** Refuses a retention rule in which `m` was certainly meant as months, and warns if it may have been. */
 export function checkKeep(session: Session): void {
+  refuseMisreadKeep(session)
   const keep = session.text('keep') ?? ''
-  const why = whyMisread({ keep })
-  if (why !== undefined) usage(`--${why}`)
   const minutes = minutesIn(keep)
   const isFrequent = /[sm]$/.test(storedSpan(session.text('every')) ?? '')
   if (minutes !== undefined && !isFrequent) session.note(`--keep ${keep}: ${minutes}`)
+}
+
+export function refuseMisreadKeep(session: Session): void {
+  const why = whyMisread({ keep: session.text('keep') })
+  if (why !== undefined) usage(`--${why}`)
 }

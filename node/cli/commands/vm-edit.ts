@@ -12,13 +12,16 @@ import { isDeepStrictEqual } from 'node:util'
 import { must } from '../../../protocols/outcome.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
-import { isAtTerminal, isYes } from '../input/confirmation.ts'
+import { isAtTerminal, isYes, needsConsent } from '../input/confirmation.ts'
 import { causeOfError, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readText } from '../input/text-input.ts'
 import { VM } from './arguments.ts'
 import { withSlots } from './vm-disk-flags.ts'
 import { sendChanges } from './vm-machine.ts'
+import { checkExact } from '../exact-names.ts'
+import { mayDestroy } from '../../rpc/exact-names.ts'
+import { confirmedChanges } from '../losses.ts'
 
 export const vmEdit: Command = {
   name: 'vm edit',
@@ -34,6 +37,7 @@ export const vmEdit: Command = {
       file: 'read',
     },
   ],
+  destroys: { what: 'the disks and the protection that the edited text removes or shortens' },
   examples: [['vm edit web', 'all of its spec but the user data']],
   timeout: '30s',
   run: edit,
@@ -45,7 +49,9 @@ async function edit(session: Session): Promise<number> {
   const { io } = session
   const editor = io.env['VISUAL'] || io.env['EDITOR'] || (isAtTerminal(session) ? 'vi' : undefined)
   if (editor === undefined) return usage('vm edit needs a terminal, or $EDITOR', 'godwit vm set --help')
-  const { spec, vm } = await session.get('vm.show', { name: session.word('vm') })
+  const name = session.word('vm')
+  const before = await session.get('vm.show', { name })
+  const { spec, vm } = before
   const [{ digestOf }, { parseSpec }] = await Promise.all([
     import('../../vm/spec-digest.ts'),
     import('../../vm/spec-text.ts'),
@@ -68,6 +74,10 @@ async function edit(session: Session): Promise<number> {
       ...rest
     } = /^\s*[^#\s]/m.test(text) ? must(parseSpec(text, file)) : shown
     const changes = patchOf(shown, { ...rest, machine, cpuModel })
+    if (mayDestroy(changes)) {
+      await checkExact(session, 'vm', name, vm)
+      if (needsConsent(session) && !(await confirmedChanges(session, vm.id, before, changes))) return 1
+    }
     if (Object.keys(changes).length > 0) return sendChanges(session, { name: vm.id, changes, ifDigest })
     session.note('nothing was changed')
     return 0

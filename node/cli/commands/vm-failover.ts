@@ -14,6 +14,9 @@ import { VM } from './arguments.ts'
 import { runJob } from './job.ts'
 import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH } from './vm-restore.ts'
+import { checkExact } from '../exact-names.ts'
+import { refuseIf } from '../../../protocols/outcome.ts'
+import { whyNotWholePoint } from '../../rpc/exact-names.ts'
 
 const VMS = { ...VM, optional: true, several: 'in turn' } as const
 
@@ -92,19 +95,27 @@ async function namesOf(session: Session): Promise<readonly string[]> {
   if ((host === undefined) === (named.length === 0))
     usage('name either VMs or their host', 'godwit vm failover --host HOST --dry-run')
   if (host === undefined) return named
-  const { id, name } = await session.get('peer.show', { name: host })
+  const peer = await session.get('peer.show', { name: host })
+  if (session.has('force')) await checkExact(session, 'peer', host, peer)
+  const { id, name } = peer
   const vms = (await session.get('vm.list')).filter(({ hostId }) => hostId === id)
   if (vms.length === 0) usage(`${name} has no VMs`, 'godwit vm list')
   return vms.map((vm) => `${vm.site}/${vm.name}`)
 }
 
-const planned = (session: Session, name: string): Promise<FailoverPlan> =>
-  session.get('vm.failover.plan', {
+async function planned(session: Session, name: string): Promise<FailoverPlan> {
+  const plan = await session.get('vm.failover.plan', {
     name,
     to: session.text('to'),
     as: session.text('as'),
     ...choiceOf(session),
   })
+  if (session.has('force')) {
+    await checkExact(session, 'vm', name, { id: plan.point.vm, name: plan.name, site: plan.site })
+    refuseIf(whyNotWholePoint(session.text('point'), plan.point))
+  }
+  return plan
+}
 
 function explain(session: Session, plans: readonly FailoverPlan[]): void {
   for (const line of new Set(plans.flatMap(explained))) session.note(line)

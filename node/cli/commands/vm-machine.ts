@@ -2,7 +2,7 @@
 import type { Command } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
 import { untilSiteFailoverApplies } from '../waits/site-failover.ts'
-import { DRY_RUN } from '../input/confirmation.ts'
+import { DRY_RUN, needsConsent } from '../input/confirmation.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -32,6 +32,8 @@ import { CONTAINER_FLAGS, containerOf, SIDECAR_FLAG } from './container-flags.ts
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { withoutNic } from '../../vm/mac.ts'
 import { withIsoImages } from '../iso-files.ts'
+import { mayDestroy } from '../../rpc/exact-names.ts'
+import { confirmedChanges } from '../losses.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** The flag value that removes all NICs or forwards of a VM, as in `--nic none`. */
@@ -83,6 +85,9 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       ...QUEUE_FLAGS,
       DRY_RUN,
     ],
+    destroys: {
+      what: 'with --remove-disk, a disk, which stays only in a snapshot; with --failover, the failover that the VM has',
+    },
     examples: [
       ['vm set web --memory 4GiB --cpus 2', 'for its next start'],
       ['vm set web --disk-size 40GiB --add-disk 100GiB', 'a larger first disk, and one more'],
@@ -169,6 +174,12 @@ async function setOnce(
     ...(session.text('image') !== undefined && { newestImage: true, ...(sidecar && { sidecar }) }),
     ...(session.text('cdrom') !== undefined && basis?.spec.isolation === 'vm' && { newestKernel: true }),
   }
+  if (
+    needsConsent(session) &&
+    mayDestroy(params.changes) &&
+    !(await confirmedChanges(session, name, await read(), params.changes))
+  )
+    return 1
   return waiting === undefined ? sendChanges(session, params) : enqueueChanges(session, waiting, params)
 }
 

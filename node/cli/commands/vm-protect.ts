@@ -17,6 +17,7 @@ import type { Session } from '../session.ts'
 import { changeRule } from '../spec-change.ts'
 import { VMS } from './arguments.ts'
 import { checkKeep } from './keep-flag.ts'
+import { confirmedRule, confirmedSiteRule } from '../losses.ts'
 
 const RULE_OPTIONS: readonly OptionRow[] = [
   { flags: '--every <duration>', summary: 'make a recovery point this often: 30s, 1m, 4h, 1d' },
@@ -68,6 +69,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
       { flags: '--inherit', summary: "take from the site's rule each kind that the VM's rule does not set" },
       { flags: '--no-inherit', summary: "take nothing from the site's rule" },
     ],
+    destroys: { what: 'the protection that it ends, and the points that a shorter --keep does not keep' },
     examples: [
       [
         'vm protect web --every 1m --keep 24h,7d,4w,6mo',
@@ -88,6 +90,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
     summary: 'Set the rule of protection that the VMs of this site inherit',
     about: 'Without options it shows the rule.',
     options: RULE_OPTIONS,
+    destroys: { what: 'the protection that it ends, and the points that a shorter --keep does not keep' },
     examples: [['site protect --every 1h --keep 2d,30d', 'any hour of two days, and each day of a month']],
     timeout: '30s',
     run: protectSite,
@@ -132,6 +135,7 @@ async function protectSite(session: Session): Promise<number> {
   const typed = changesOf(session, before)
   // The peer completes the patch too, unless it runs an older release.
   const changes = session.has('none') ? null : withImpliedKeys(before, typed)
+  if (!(await confirmedSiteRule(session, before, changes))) return 1
   const after = await session.print('protection', 'site.protect', { changes })
   if (isSynchronous(after) && !isSynchronous(before))
     session.note('the hosts make the copies now; godwit vm list says when each is in sync')
@@ -157,7 +161,9 @@ async function protectVm(session: Session): Promise<number> {
   const before = await session.get('vm.show', { name })
   const changes = changesOf(session, before.protect ?? {})
   const isChanged = Object.keys(changes).length > 0 || (reset ?? failover ?? inherit) !== undefined
-  if (isChanged) await changeRule(session, name, { changes, reset, failover, inherit })
+  const change = { changes, reset, failover, inherit } as const
+  if (isChanged && !(await confirmedRule(session, name, before, change))) return 1
+  if (isChanged) await changeRule(session, name, change)
   // The VM is read again by id, because it may be renamed or moved to another site right after the change.
   const after = isChanged ? await session.get('vm.show', { name: before.vm.id }) : before
   const { protect: rule = {}, spec, vm } = after

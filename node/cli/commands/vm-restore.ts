@@ -8,6 +8,8 @@ import { localTime, momentOf } from '../input/times.ts'
 import { showOrWatch } from '../output/watch.ts'
 import { VM } from './arguments.ts'
 import { runJob } from './job.ts'
+import { refuseIf } from '../../../protocols/outcome.ts'
+import { whyNotWholePoint } from '../../rpc/exact-names.ts'
 
 export const DETACH = { flags: '--detach', summary: 'print the id of the job, and return at once' } as const
 
@@ -99,6 +101,7 @@ export async function restore(session: Session, choice: Choice, id?: string): Pr
   const as = session.text('as')
   const { at, id: point, snapshot } = await session.get('point.show', { name, ...choice })
   if (as !== undefined) return runJob(session, 'vm.copy', { name, point, as, isolated: true })
+  refuseIf(whyNotWholePoint(choice.point, { id: point, snapshot }))
   const to = snapshot === '' ? localTime(at) : `${snapshot} of ${localTime(at)}`
   const vm = await nameInQuestion(session, 'vm', name)
   const question = `End the guest of ${vm}, and take it back to ${to}?`

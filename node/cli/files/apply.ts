@@ -1,7 +1,8 @@
 /**
  * `diff` and `apply`: read all documents, plan each against the mesh, then print the plans or carry them out.
  *
- * Invariant: nothing changes before every document has been planned, and no plan deletes anything but a network's rule.
+ * Invariant: nothing changes before every document has been planned, and every loss confirmed. No plan deletes a VM
+ * or a disk.
  */
 import { digestOf } from '../../vm/spec-digest.ts'
 import { envelopeOf, PARTIAL, printError, Refused, usage } from '../failures.ts'
@@ -13,6 +14,8 @@ import { ANSWER_MS, isAway, mapAtOnce, type Plan, type Wanted, type World } from
 import { KIND_NAMES, type KindName, kindOf, KINDS } from './kinds.ts'
 import { printEntries } from './report.ts'
 import { errorEnvelope } from '../../endpoints/control/envelope.ts'
+import { needsConsent } from '../input/confirmation.ts'
+import { confirmedLosses } from '../losses.ts'
 
 type Described = Wanted & { readonly kind: KindName; readonly source: Source }
 type Planned = { readonly entry: Entry; readonly plan: Plan }
@@ -33,6 +36,7 @@ export async function apply(session: Session): Promise<number> {
   if (session.has('wait') && session.has('detach')) usage('--wait and --detach exclude each other')
   const planned = await planAll(session, true)
   const entries = planned.map(({ entry }) => entry)
+  if (needsConsent(session) && !(await confirmedPlans(session, planned))) return 1
   const isDry = session.has('dryRun')
   const failures: number[] = []
   const perform = async (step: 'apply' | 'settle'): Promise<void> => {
@@ -62,6 +66,14 @@ export async function apply(session: Session): Promise<number> {
   const applied = `the files were applied${rollsOut ? `; to follow the rollout: ${session.program} ${command}` : ''}`
   if (!isDry) session.conclude(changed.length === 0 ? 'nothing was changed' : applied)
   return 0
+}
+
+/** Asks once for all plans that take something away. */
+async function confirmedPlans(session: Session, planned: readonly Planned[]): Promise<boolean> {
+  const losses = await mapAtOnce(planned, async ({ entry, plan }) =>
+    ((await plan.losses?.()) ?? []).map((loss) => `${loss} (${entry.kind} ${entry.name})`),
+  )
+  return confirmedLosses(session, 'the mesh', losses.flat())
 }
 
 /**

@@ -10,6 +10,9 @@ import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { unless } from '../failures.ts'
 import { valueAt } from '../../base/config/yaml.ts'
 import type { Source } from './documents.ts'
+import { type Rendered, termsOf } from '../../features/fleets/rules/render.ts'
+import type { Revision } from '../../features/fleets/rules/revision.ts'
+import { lossesOfFailover, lossesOfRule } from '../../vm/protection-losses.ts'
 
 /**
  * Returns the differences between two drafts of a fleet's revision. Sealed secrets and the waves of the rollout are
@@ -34,6 +37,24 @@ export function changesSince(before: Draft | undefined, after: Draft): Differenc
     ...differences(ids(before), ids(after), 'image').filter(({ file }) => file !== null),
     ...grouped(rows),
   ]
+}
+
+/** Returns the protection that the files take from the VMs of a revision, each loss once for all sites. */
+export function lossesSince(
+  before: Revision | undefined,
+  sites: readonly { readonly name: string; readonly rendered?: Rendered }[],
+): string[] {
+  const losses = sites.flatMap(({ name, rendered }) => {
+    const terms = before && rendered && termsOf(before, name)
+    if (rendered === undefined || !terms?.ok) return []
+    const old = terms.value.spec
+    const now = rendered.spec
+    return [
+      ...lossesOfRule(old.protect ?? {}, now.protect ?? {}),
+      ...lossesOfFailover(old.failover, now.failover),
+    ]
+  })
+  return [...new Set(losses)]
 }
 
 /**

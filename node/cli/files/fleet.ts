@@ -19,7 +19,7 @@ import { fetchRevision, isUnvouched, publishRevision, type ReadFleet, readFleet 
 import { awaitRollout } from '../waits/rollout.ts'
 import { mistake, type Source } from './documents.ts'
 import type { Difference } from './entry.ts'
-import { changesSince, driftOf, saysTheSame } from './fleet-differences.ts'
+import { changesSince, lossesSince, driftOf, saysTheSame } from './fleet-differences.ts'
 import {
   blame,
   columnsOf,
@@ -214,6 +214,7 @@ async function plan(world: World, all: Written): Promise<Plan> {
         ? [`follow it with: godwit fleet status ${name}`]
         : []),
     ],
+    losses: () => lossesSince(current, written.sites),
     apply: () => publishRevision(session, published, { ...draft, sites }),
     ...wait(next.number),
   }

@@ -39,6 +39,8 @@ export type Plan = {
   readonly isNew?: boolean
   readonly differences: readonly Difference[]
   readonly notes?: readonly string[]
+  /** Returns what the plan takes away, as in losses.ts. `apply` asks before it carries out any plan with a loss. */
+  readonly losses?: () => Promise<readonly string[]> | readonly string[]
   /** Carries out the plan. Undefined if there is nothing to do. */
   readonly apply: (() => Promise<unknown>) | undefined
   /** Waits until the change has taken effect. It is called after all plans are applied. */

@@ -49,6 +49,7 @@ import { keepingKernel } from '../../vm/kernel-disc.ts'
 import { withImpliedFirmware } from '../../vm/hardware.ts'
 import { suffixedNames } from '../../vm/free-names.ts'
 import { keepsIdentity } from '../../vm/meta-data.ts'
+import { lossesOfChanges } from '../losses.ts'
 
 const keys = z.strictObject({
   vm: vmName.optional().describe('its name; a spec for `vm create -f` has it under `name`'),
@@ -283,7 +284,20 @@ async function update(
     notes.push(
       `${tried.atNextStart.join(', ')}: from its next start on; godwit vm restart ${vm.site}/${vm.name}`,
     )
-  return { ...found, apply: () => session.get('vm.set', order, ANSWER_MS) }
+  const losses = () => lossesOfChanges(session, shown, changes)
+  // A document without a site follows its VM to another site, but takes nothing away from a VM there.
+  if (
+    site === undefined &&
+    !world.sites.some(({ name, self }) => self && name === vm.site) &&
+    world.isApply &&
+    (await losses()).length > 0
+  )
+    mistake(
+      source,
+      ['site'],
+      `is missing, and the file takes protection from ${vm.site}/${vm.name}: write ${vm.site}`,
+    )
+  return { ...found, losses, apply: () => session.get('vm.set', order, ANSWER_MS) }
 }
 
 /** Returns the file's disks, with the live size for each volume whose size the file omits. */

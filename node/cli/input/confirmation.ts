@@ -3,6 +3,8 @@ import { usage } from '../failures.ts'
 import { clean } from '../../base/text.ts'
 import type { Session } from '../session.ts'
 import { type Command, YES } from '../command.ts'
+import type { Meant } from '../../rpc/exact-names.ts'
+import { checkExact } from '../exact-names.ts'
 
 export { YES }
 /** The --yes flag of commands that ask through `agreed`, which never asks a script. */
@@ -48,6 +50,7 @@ export function confirmedForVms(
 /**
  * Expands a name to `site/name` if the operator will be asked a question. A name that is not found stays as typed, and
  * the command itself reports the error.
+ * @throws GodwitError if the name is a guess, so that nobody is asked about something that the peer would refuse.
  */
 export async function nameInQuestion(
   session: Session,
@@ -56,12 +59,14 @@ export async function nameInQuestion(
 ): Promise<string> {
   if (typed.includes('/') || !asksOperator(session)) return typed
   const params = { name: typed }
-  const shown: Promise<{ name: string; site: string }> =
-    kind === 'vm' ? session.get('vm.show', params).then(({ vm }) => vm) : session.get('volume.show', params)
-  return shown.then(
-    ({ name, site }) => `${site}/${name}`,
-    () => typed,
-  )
+  const shown: Promise<Meant> =
+    kind === 'vm'
+      ? session.get('vm.show', params).then(({ vm }) => vm)
+      : session.get('volume.show', params).then(({ name, site }) => ({ id: name, name, site }))
+  const found = await shown.catch(() => undefined)
+  if (found === undefined) return typed
+  await checkExact(session, kind, typed, found)
+  return `${found.site}/${found.name}`
 }
 
 async function confirm(session: Session, command: string, question: string): Promise<boolean> {

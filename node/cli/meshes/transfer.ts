@@ -31,6 +31,7 @@ import { withSocket } from '../standard-streams.ts'
 import { exitOf, follow, type JobEnd } from '../waits/job.ts'
 import { untilRunning } from '../waits/start.ts'
 import { Wait } from '../waits/wait.ts'
+import { checkExact } from '../exact-names.ts'
 
 /**
  * How long to wait until the VM's host knows that the VM is barred from starting. A host follows its site's log within
@@ -59,6 +60,7 @@ export async function transfer(here: Session): Promise<number> {
 async function between(ends: Ends, login: string): Promise<number> {
   const { here, there } = ends
   const { spec: shown, vm } = await here.get('vm.show', { name: here.word('vm') }, START_MS)
+  await checkExact(here, 'vm', here.word('vm'), vm)
   const from = await here.get('status', {}, START_MS)
   const to = await there.get('status', {}, START_MS)
   const name = `${vm.site}/${vm.name}`

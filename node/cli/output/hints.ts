@@ -72,3 +72,18 @@ function withTypedFlag(message: string, { values, words }: Typed): string {
   const argument = path.replace(/^spec\./, '')
   return Object.hasOwn(words, argument) ? `${argument}: ${why}` : message
 }
+
+/**
+ * Turns the advice for a name that would be a guess into the command as it was typed, with the full name.
+ * @param argv The typed words, without `godwit`.
+ */
+export function withFullName(failure: ErrorEnvelope, argv: readonly string[]): ErrorEnvelope {
+  const { elsewhere, meant = Array.isArray(elsewhere) ? elsewhere[0] : undefined, name } = failure.details
+  // The first two words name the command, and a VM may be named like one of them.
+  const at = argv.indexOf(name as string, 2)
+  if (typeof meant !== 'string' || at < 0) return failure
+  return { ...failure, next: ['godwit', ...argv.with(at, meant).map(quoted)].join(' ') }
+}
+
+const quoted = (word: string): string =>
+  /^[\w@%+=:,./~-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`

@@ -14,7 +14,13 @@ import type { Failure } from '../../../protocols/errors.ts'
  */
 export const CONTROL_MAJOR = 1
 
-export type Hello = { readonly version: string; readonly protocol: number; readonly peer: string }
+export type Hello = {
+  readonly version: string
+  readonly protocol: number
+  readonly peer: string
+  /** Set by a peer that enforces node/rpc/exact-names.ts. Peers of release 0.3.0 and earlier do not. */
+  readonly checksNames?: true
+}
 export type Request = { readonly id: number; readonly method: string; readonly params: unknown }
 /** The answer to one request. `asOf` is the time of the answer by the peer's clock. */
 export type Answer =

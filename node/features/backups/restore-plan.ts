@@ -7,7 +7,7 @@
  *   unknown     refused. With --force a new VM, at this site if its own is silent
  *   ambiguous   refused
  */
-import { refuse } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { FoundVm } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -17,6 +17,8 @@ import { CHOICES_MAX, connectedOf, find, fullNameOf, nameOfPeer, splitName } fro
 import { type Machine, resolveMachine } from '../../toolkit/resolver.ts'
 import type { Chosen } from './selection.ts'
 import type { Context } from './context.ts'
+import { whyNotExact, whyNotWholePoint } from '../../rpc/exact-names.ts'
+import { VM_ID } from '../../rpc/operations/row.ts'
 
 export type RestorePlan =
   | { readonly kind: 'in place'; readonly vm: FoundVm }
@@ -95,6 +97,9 @@ function inPlace(
       next: `godwit backup restore ${order.path} ${names[0]} --point ${point.id}`,
     })
   }
+  // The id of a twin names the same machine, so only a name can be a guess.
+  if (!VM_ID.test(order.name)) refuseIf(whyNotExact('vm', order.name, vm, context.config.identity.siteName))
+  refuseIf(whyNotWholePoint(order.point, point))
   if (vm.site === (order.to ?? vm.site)) return { kind: 'in place', vm }
   const why = `--to is for a VM that is gone, and the mesh has ${fullNameOf(vm)}`
   refuse({ code: 'USAGE', why, next: `godwit vm move ${fullNameOf(vm)} --to ${order.to}` })

@@ -1,6 +1,6 @@
 /** Implements the commands on a whole backup repository: opening and disconnecting it, `backup list`, `backup verify` and `backup prune`. */
 import { misdated } from '../../../protocols/dates.ts'
-import { refuse } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Backup, Listing, Named } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
@@ -9,7 +9,7 @@ import type { BackupView } from '../../rpc/operations/backups.ts'
 import { projectOf } from '../../state/projects.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
-import { findPeer } from '../../toolkit/lookup.ts'
+import { findPeer, findVm, homeNameOf } from '../../toolkit/lookup.ts'
 import { whyMisread } from '../../vm/protection.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { unkept } from './backup-expiry.ts'
@@ -18,6 +18,9 @@ import { repositoryAt } from './repository.ts'
 import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
 import type { Context, Handlers } from './context.ts'
 import { many } from '../../../protocols/plural.ts'
+import { whyNotExact, whyNotWholePoint } from '../../rpc/exact-names.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { VM_ID } from '../../rpc/operations/row.ts'
 
 const KEPT_VERSIONS =
   'the bucket keeps old versions of what is deleted: its room is free only when a lifecycle rule expires noncurrent versions'
@@ -126,10 +129,14 @@ function* unwanted(
       refuse({ code: 'USAGE', why: '--point needs a VM, and takes no --keep' })
     const [, vm, id] = unreadable.find((record) => record.endsWith(`/${point}`))?.split('/') ?? []
     if (vm !== undefined && id !== undefined) return { chosen: [{ point: { vm, id, name } }] }
-    return { chosen: [yield* chooseBackup(context, backups, { name, path, point })] }
+    const backup = yield* chooseBackup(context, backups, { name, path, point })
+    refuseIf(whyNotOwn(context, name, backup) ?? whyNotWholePoint(point, backup.point))
+    return { chosen: [backup] }
   }
   const found = name === undefined ? backups : yield* ofOneVm(context, backups, { name, path })
   if (keep === undefined) return { chosen: [] }
+  const newest = found.at(-1)
+  if (name !== undefined && newest !== undefined) refuseIf(whyNotOwn(context, name, newest))
   const { earliestMs } = context.observation.time()
   const byVm = [...Map.groupBy(found, (each) => each.point.vm).values()]
   const doubted = new Set(postdated)
@@ -139,6 +146,16 @@ function* unwanted(
   }
   const chosen = byVm.flatMap((own) => unkept(own, keep, doubted))
   return { chosen, spared: found.filter((each) => doubted.has(each.point.id) && !chosen.includes(each)) }
+}
+
+/** Refuses a bare name that has led to the backup of another site's VM. */
+function whyNotOwn(context: Context, typed: string, { point, site }: Backup): Failure | undefined {
+  if (VM_ID.test(typed)) return undefined
+  const present = findVm(context, point.vm)
+  const owner = present.ok
+    ? present.value
+    : { id: point.vm, name: point.name, site: homeNameOf(context, point.vm) ?? site }
+  return whyNotExact('backup of a VM', typed, owner, context.config.identity.siteName)
 }
 
 type Described = Named & Pick<Backup, 'site'> & { readonly point: { readonly name: string } }

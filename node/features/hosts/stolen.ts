@@ -48,9 +48,7 @@ export function findStolen(context: Context, typed: string): { host: FoundHost; 
     ({ removal }) => removal && !removal.isStolen && removal.atMs > sinceMs,
   )
   if (host && !other && !isHostLost(context, newest.id)) return { host, namesake: newest.id }
-  const commands = hosts.slice(0, CHOICES_MAX).map(({ id: whole, removal }) => {
-    // The end of the id is given, because a failure shows the whole id of a peer as its name.
-    const id = whole.slice(-8)
+  const commands = hosts.slice(0, CHOICES_MAX).map(({ id, removal }) => {
     if (removal === undefined) return `${id} for the present one`
     const declared = removal.isStolen ? ', which was declared stolen' : ''
     return `${id} for the one removed at ${new Date(removal.atMs).toISOString()}${declared}`

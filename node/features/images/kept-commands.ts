@@ -2,12 +2,14 @@
  * Handles `image kept`: lists the disks that have stayed on this peer after their VM left (kept-copies.ts), and deletes
  * the kept copy that an operator names.
  */
-import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { KeptView } from '../../rpc/views.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { findAwakePeer, findVm, homeNameOf, PREFIX_MIN, splitName, theOne } from '../../toolkit/lookup.ts'
 import type { Context, Handlers } from './context.ts'
+import { whyNotExact, whyNotWhole } from '../../rpc/exact-names.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 
 export const KEPT_COPIES = {
   *'image.kept.delete'(context, { params: { name, peer, ...terms } }) {
@@ -16,7 +18,9 @@ export const KEPT_COPIES = {
       return yield* ask(context, id, 'kept.delete', { vm: name, ...terms })
     }
     const kept = yield* listKept(context)
-    return yield* deleteKept(context, must(findCopy(context, kept, name)), terms)
+    const copy = must(findCopy(context, kept, name))
+    refuseIf(whyNotNamed(context, name, copy))
+    return yield* deleteKept(context, copy, terms)
   },
 
   /**
@@ -74,4 +78,18 @@ function findCopy(context: Context, copies: readonly KeptView[], typed: string):
     typed.length >= PREFIX_MIN ? copies.filter(({ name }) => name.startsWith(typed)) : [],
   ]
   return theOne('kept copy', typed, tries, ({ name }) => name)
+}
+
+/** Refuses a copy that was found by a part of its name, or by the bare name of another site's VM. */
+function whyNotNamed(
+  context: Context,
+  typed: string,
+  { name, vm, vmName = '' }: KeptView,
+): Failure | undefined {
+  if (typed === name || typed === vm) return undefined
+  const present = findVm(context, vm)
+  const owner = present.ok ? present.value : { id: vm, name: vmName, site: homeNameOf(context, vm) }
+  if (typed !== owner.name && name.startsWith(typed))
+    return whyNotWhole('kept copy', typed, { id: name, name: '' })
+  return whyNotExact('vm', typed, owner, context.config.identity.siteName)
 }

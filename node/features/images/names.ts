@@ -1,7 +1,7 @@
 /** Handles `image rename` and `image rm`, and validates the names of images. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { levelOf, OWNED_FACTS, SITE_RIGHTS } from '../../../protocols/features.ts'
-import { must, refuse } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { siteCommand } from '../../state/site-machine.ts'
 import { changeSite, proposeSite } from '../../toolkit/logs.ts'
@@ -10,6 +10,7 @@ import { describeOwner } from './store/references.ts'
 import { isOlder, nameOf, versionsOf } from './store/versions.ts'
 import type { Context, Handlers } from './context.ts'
 import type { CloudImage } from '../../rpc/views.ts'
+import { whyNotWhole } from '../../rpc/exact-names.ts'
 
 /**
  * Fails if an image cannot get this name, before an hour is spent on storing the image. If the site's feature level is
@@ -69,6 +70,7 @@ export const IMAGE_NAMES = {
     const { agreement, retention } = context
     const found = must(findImage(context, params.name))
     const { image, name } = found
+    refuseIf(whyNotWhole('image', params.name, { id: image, name }))
     const isOne = isOlder(name)
     const versions = isOne ? [found] : versionsOf(found)
     const users = usersOf(agreement.site.state)

@@ -10,6 +10,7 @@ import { find, findVm, PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
 import { misdatedPoints } from './choice-by-date.ts'
 import { demandProof, PROOFS } from './proofs.ts'
 import type { Context, Handlers } from './context.ts'
+import { whyNotExact, whyNotWholePoint } from '../../rpc/exact-names.ts'
 
 export const REPLICAS = {
   ...PROOFS,
@@ -28,7 +29,10 @@ export const REPLICAS = {
 
   *'replica.delete'(context, { params }) {
     const named = viewsOf(context).map((each) => ({ ...each, id: each.vm }))
-    const { vm } = must(find('replica', params.name, named, ''))
+    const { siteName } = context.config.identity
+    const found = must(find('replica', params.name, named, siteName))
+    refuseIf(whyNotExact('replica', params.name, found, siteName))
+    const { vm } = found
     const chosen = unwanted(replicasOf(context, vm), params, context.observation.time().latestMs)
     if (chosen.length === 0)
       refuse({
@@ -55,7 +59,9 @@ function unwanted(all: Point[], { beforeMs, point }: Params<'replica.delete'>, n
   const typed = point.toUpperCase()
   const isTyped = ({ id }: Point): boolean =>
     typed.length >= PREFIX_MIN && (id.startsWith(typed) || id.endsWith(typed))
-  return [must(theOne('recovery point', point, [all.filter(isTyped)], ({ id }) => id))]
+  const found = must(theOne('recovery point', point, [all.filter(isTyped)], ({ id }) => id))
+  refuseIf(whyNotWholePoint(point, found))
+  return [found]
 }
 
 const replicasOf = ({ points }: Context, vm: VmId): Point[] =>

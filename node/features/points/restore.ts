@@ -41,6 +41,7 @@ import {
   whyUnsupported,
 } from './point-jobs.ts'
 import type { Context, Handlers } from './context.ts'
+import { whyNotWholePoint } from '../../rpc/exact-names.ts'
 
 /**
  * The timeout for the part of a restore after the commit. Each step of a start has a shorter deadline, but the time to
@@ -53,6 +54,7 @@ export const RESTORE = {
     const vm = yield* atHost(context, call)
     refuseIf(context.agreement.site.lacks(POINTS) ?? whyBusy(context, vm))
     const found = yield* findPoint(context, vm.id, call.params)
+    refuseIf(whyNotWholePoint(call.params.point, found))
     return yield* startJob(context, { kind: 'restore', subject: vm.name }, function* (job) {
       const point = yield* fetchPoint(context, job, found)
       return yield* restore(context, job, call.params.memory ? point : withoutMemory(point))

@@ -20,7 +20,10 @@ export const SITE_RULE = {
   'site.protect': (context, { params }) => retryOutdated(() => changeRule(context, params)),
 } satisfies Handlers
 
-function* changeRule(context: Context, { changes }: Params<'site.protect'>): Routine<Answer<'site.protect'>> {
+function* changeRule(
+  context: Context,
+  { changes, dryRun }: Params<'site.protect'>,
+): Routine<Answer<'site.protect'>> {
   const { agreement, config } = context
   yield* tryToCatchUp(context, 'site')
   const before = agreement.site.state.protect
@@ -38,7 +41,7 @@ function* changeRule(context: Context, { changes }: Params<'site.protect'>): Rou
   refuseIf(whyNoReplicas(agreement.mesh.state, place, rule, siteRule(before)))
   refuseIf(whyCopiesStay(agreement.site.state, rule))
   const text = JSON.stringify(rule)
-  if (text !== (before ?? '{}')) {
+  if (!dryRun && text !== (before ?? '{}')) {
     const stored = text !== '{}' && { protect: text }
     yield* proposeSite(context, { kind: 'site-protect', ...stored, ...basedOn(agreement.site, before) })
   }

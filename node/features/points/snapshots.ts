@@ -19,6 +19,7 @@ import { type Catalog, choose, findPoints, viewing } from './catalog.ts'
 import { captureSoon, describePoint, reportingTo } from './point-jobs.ts'
 import { join, SHARED_MOMENT } from './shared-moment.ts'
 import type { Context, Handlers } from './context.ts'
+import { whyNotWholePoint } from '../../rpc/exact-names.ts'
 
 /** The names of the snapshots that are being made, each prefixed with the id of its VM. */
 const reservedOf = memory(() => new Set<string>())
@@ -53,6 +54,7 @@ export const SNAPSHOTS = {
   *'vm.snapshot.delete'(context, { params }) {
     const catalog = yield* findPoints(context, params.name, false)
     const found = must(choose(catalog, params))
+    refuseIf(whyNotWholePoint(params.point, found))
     const { holders, id, vm } = found
     yield* parallel(holders, ({ peer }) => ask(context, peer, 'point.delete', { name: vm, id }))
     return viewing(context, catalog)(found)

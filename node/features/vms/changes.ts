@@ -108,7 +108,7 @@ export const VM_CHANGES = {
     for (let attempts = 1; ; attempts++) {
       const shown = yield* askHere(context, 'vm.show', { name })
       const changes = changesOfRule(context, shown, call.params)
-      const order = { name, changes, ifDigest: digestOf(shown.spec), dryRun: false }
+      const order = { name, changes, ifDigest: digestOf(shown.spec), dryRun: call.params.dryRun === true }
       const outcome = yield* attempt(askHere(context, 'vm.set', order))
       if (outcome.ok) {
         const spec = writeSpec(must(changeSpec(shown.spec, changes)))
@@ -164,6 +164,10 @@ export function* changeAtLeader(
     const vm = current()
     const read = vm.spec
     const { answer, command } = planChange(context, vm, learnt, params)
+    if (params.dryRun && Object.hasOwn(params.changes, 'protect')) {
+      const spec = writeSpec(nextSpec(context, vm, learnt, params))
+      return { ...answer, protect: context.points.ruleOf({ id, spec }) }
+    }
     if (command === undefined) return answer
     const condition = queued ? { queued } : basedOn(agreement.site, read)
     const outcome = yield* attempt(proposeSpec(context, vm, command, { ...command, ...condition }))

@@ -12,7 +12,7 @@ import { epoch } from '../../../protocols/epoch.ts'
 import { origin, point, SNAPSHOT_NAME } from '../../../protocols/points.ts'
 import type { Shape } from '../../../protocols/shape.ts'
 import { protection } from '../../vm/spec-protection.ts'
-import { changesVm, flag, named, type Rows, startsJob, typedName, VM_ID } from './row.ts'
+import { changesVm, flag, named, type Rows, startsJob, typedName, VM_ID, ruleDryRun } from './row.ts'
 
 /** Wraps a shape of protocols/ as a zod schema for use in a request. Fields that the shape does not know are dropped. */
 export const shaped = <T>(shape: Shape<T>): z.ZodType<T> =>
@@ -130,6 +130,7 @@ export const POINTS = {
         .record(z.string().max(64), z.unknown())
         .nullable()
         .describe('merge patch; null removes the rule'),
+      dryRun: ruleDryRun,
     }),
     answer: protection.extend({ site: z.string() }),
     kind: 'protection',

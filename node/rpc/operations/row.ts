@@ -66,6 +66,10 @@ export const typedName = z.string().min(1).max(256)
 export const named = z.strictObject({ name: typedName })
 /** A boolean parameter that is false by default. */
 export const flag = z.boolean().default(false)
+export const ruleDryRun = z
+  .literal(true)
+  .optional()
+  .describe('only answer with the rule that would be in force')
 export const early = z
   .boolean()
   .optional()

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { protectionInForce, ruleChange } from '../../vm/spec-protection.ts'
 import { withSite } from '../views.ts'
-import { awaited, changesVm, flag, named, nothing, type Rows } from './row.ts'
+import { awaited, changesVm, flag, named, nothing, type Rows, ruleDryRun } from './row.ts'
 
 const abilities = z.object({
   machines: z.array(z.number()).describe('layouts of virtual machines'),
@@ -78,6 +78,9 @@ export const VM_MACHINE = {
         .array(z.string())
         .optional()
         .describe('new rules that its host breaks, and what delays its start or disarms another VM'),
+      protect: protectionInForce
+        .optional()
+        .describe('of a dry run that changes `protect`: the rule that would be in force'),
       withSite,
     }),
     kind: 'vm-changed',
@@ -85,7 +88,7 @@ export const VM_MACHINE = {
   },
   /** Changes a VM's protection rule, which includes regular backups. Concurrent changes do not overwrite each other. */
   'vm.protect': {
-    params: named.extend(ruleChange.shape),
+    params: named.extend({ ...ruleChange.shape, dryRun: ruleDryRun }),
     answer: protectionInForce.extend({ vm: z.string() }),
     kind: 'protection',
     ...changesVm,

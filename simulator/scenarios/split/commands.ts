@@ -220,7 +220,7 @@ const COMMANDS: Partial<Record<Method, Command>> = {
         !acknowledged.removed.has(name)
       if (isTooMany || cluster.hostsOf(site).length < SITE_PEERS_MIN) return undefined
       acknowledged.removed.add(name)
-      return { params: { name, force: dice.chance(0.5) } }
+      return { params: { name: `${site}/${name}`, force: dice.chance(0.5) } }
     },
   },
   // `site.remove` is always refused, because every site still has peers.

@@ -90,7 +90,7 @@ async function replicate(hosts: Hosts, home: Peer, vault: Peer): Promise<string>
     return listed.ok && listed.value.points.some(({ holders }) => holders.includes(vault.name))
   }
   await until('a replica', hasReplica, SLOW_MS)
-  await hosts.type(home, `vm protect ${VM} --none`)
+  await hosts.type(home, `vm protect ${VM} --none --yes`)
   // A failover starts only a VM that was wanted running.
   await mesh.ask(home, 'vm.start', { name: VM })
   for (const peer of mesh.peers)

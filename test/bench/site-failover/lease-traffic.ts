@@ -47,7 +47,7 @@ export async function leaseTraffic(
       captureRenewals(sites, roles, stretchMs),
     ])
     if ((await sites.view(host))?.siteFailover?.state !== 'armed') throw new Error(`${VM} was disarmed`)
-    await sites.type(host, `vm protect ${VM} --failover manual`)
+    await sites.type(host, `vm protect ${VM} --failover manual --yes`)
     await sites.untilView(host, 'to be disarmed', ({ siteFailover }) => siteFailover === undefined)
     await sleep(settleMs)
     const unarmedGB = await monthGB(sites, stretchMs)

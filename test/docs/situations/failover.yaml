@@ -21,7 +21,7 @@ commands:
       lab unplug mast
       lab plug quay
       lab until 'godwit status -o json | grep waiting-vm'
-  godwit vm protect web --rpo off --failover manual:
+  godwit vm protect web --rpo off --failover manual --yes:
     seconds: 240
     before: |
       lab plug mast

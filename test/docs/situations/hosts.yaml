@@ -7,7 +7,7 @@ commands:
   godwit peer list -c name,site,state:
     - before: lab until '! godwit peer list | grep heron'
     - before: lab until '[ $(godwit peer list --filter state=alive -o name | wc -l) = 3 ]'
-  godwit peer remove mast --force --dry-run:
+  godwit peer remove hill/mast --force --dry-run:
     seconds: 240
     before: |
       godwit vm create mail --image debian-13 --memory 64MiB --site hill

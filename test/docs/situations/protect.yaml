@@ -10,7 +10,7 @@ commands:
   godwit vm snapshot create web before-upgrade --description "Before the upgrade":
     # The rest of the page does not build on the recipes.
     before: |
-      godwit vm protect web --none --failover manual
+      godwit vm protect web --none --failover manual --yes
       lab until 'godwit vm list -o json | jq -e ".items[0].copy == null"'
   godwit vm snapshot create web,db together:
     before: godwit vm create db --image debian-13 --memory 64MiB

@@ -39,5 +39,5 @@ commands:
   godwit vm list -c name,site,state,safe:
     before: lab until 'godwit vm list -o json | jq -e "all(.items[]; .safeAt and .unprotected == null)"'
     eventually: true
-  godwit vm replica delete web --yes:
+  godwit vm replica delete harbour/web --yes:
     varies: \d+ recovery points?

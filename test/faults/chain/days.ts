@@ -203,7 +203,7 @@ async function addBox(chain: Chain, lost: Host): Promise<void> {
   const host = await chain.hosts.add(lost.site, lost.port)
   await chain.type('join', host, await chain.type(`token create --site ${lost.site} -q`))
   await chain.hosts.mesh.up(host.peer)
-  await chain.type(`peer remove ${lost.name} --force --yes`)
+  await chain.type(`peer remove ${lost.site}/${lost.name} --force --yes`)
 }
 
 /** Makes a point of a shop's till, and then newer ones of its namesakes. @returns The moment of the first. */

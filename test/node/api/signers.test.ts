@@ -365,7 +365,7 @@ long('a host that was off follows a leader that has joined meanwhile', (t) => {
 
 long("a stolen host that names the thief's key can be removed", async (t) => {
   const mesh = sitesOf(3, 1).close('aa').close('bb', OTHER)
-  t.is(await mesh.both('aa-2', 'peer.remove', { name: 'bb-1', force: true }), SIGNED)
+  t.is(await mesh.both('aa-2', 'peer.remove', { name: 'bb/bb-1', force: true }), SIGNED)
 })
 
 long(
@@ -388,7 +388,7 @@ long(
     host.signers.splice(0, 1, OTHER)
     mesh.run(5_000)
     const remove = (): Promise<string> =>
-      mesh.type('aa-1', 'peer.remove', { name: 'bb-1', force: true }, 'key')
+      mesh.type('aa-1', 'peer.remove', { name: 'bb/bb-1', force: true }, 'key')
     setDay(32)
     t.not(await remove(), 'ok')
     setDay(29)

@@ -12,7 +12,7 @@ test('another site finds a VM that was just created, renamed, or deleted and cre
   }
   const first = created('web')
   for (const name of ['web', 'aa/web', first]) t.like(shown(name), { value: { vm: { id: first } } })
-  t.like(mesh.answer('bb-2', 'vm.stop', { name: 'web', kill: true }), { value: { state: 'stopped' } })
+  t.like(mesh.answer('bb-2', 'vm.stop', { name: 'aa/web', kill: true }), { value: { state: 'stopped' } })
   mesh.run(15_000)
   mesh.value('aa-1', 'vm.set', { name: 'web', changes: { name: 'www' }, dryRun: false })
   t.like(shown('www'), { value: { vm: { id: first } } })

@@ -14,7 +14,7 @@ test('changes of a list or a rule all count', (t) =>
       return ran.map(({ out }) => out).join('')
     }
     await atOnce('vm create till --image guest --no-start')
-    await atOnce('site protect --every 3h', 'site protect --keep 9d')
+    await atOnce('site protect --every 3h', 'site protect --keep 9d --yes')
     await atOnce(
       'vm backup till --to /first --every 1d',
       'vm backup till --to /second --every 1d',

@@ -53,7 +53,7 @@ test.serial('backups are found without their place, and the last host of a site 
     for (const place of ['/nas', '/usb']) await run(`vm backup db --to ${place} --plain`)
     t.regex(await run('backup list'), /REPOSITORY\n.* db .*\/nas\n.* db .*\/usb\n/)
     t.notRegex(await run('backup list /nas -o csv'), /repository/i)
-    t.notRegex(await run('peer remove hill-2 --yes'), /site remove/)
+    t.notRegex(await run('peer remove hill/hill-2 --yes'), /site remove/)
     t.regex(await run('leave --yes'), /godwit site remove hill/)
     await terminal(t, stage, 'harbour-1')('site remove hill --yes')
   }),

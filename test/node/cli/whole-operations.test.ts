@@ -39,12 +39,12 @@ test('simultaneous changes of a rule all count, and the first starts from that o
     await Promise.all([
       ask('vm.protect', { name: 'till', addBackup: rule('/first') }),
       ask('vm.protect', { name: 'till', addBackup: rule('/second') }, 'harbour-2'),
-      ask('vm.protect', { name: 'till', changes: { keep: '9d' } }, 'hill-1'),
+      ask('vm.protect', { name: 'harbour/till', changes: { keep: '9d' } }, 'hill-1'),
     ])
     const left = await ask('vm.protect', { name: 'till', removeBackup: '/first' })
     t.deepEqual(left, { vm: 'till', every: '3h', keep: '9d', backups: [rule('/second')] })
     t.regex(await type('vm protect till'), /till is backed up to \/second every 1d/)
-    t.regex(await type('vm protect till --none'), /till is no longer backed up to \/second/)
+    t.regex(await type('vm protect till --none --yes'), /till is no longer backed up to \/second/)
     t.deepEqual(await ask('vm.protect', { name: 'till', reset: 'off' }), { vm: 'till' })
     t.deepEqual(await ask('vm.protect', { name: 'till', reset: 'default' }), { vm: 'till', every: '3h' })
   }))
@@ -97,7 +97,7 @@ test('a repository is disconnected only without a schedule, and is listed again 
       await type('backup disconnect /nas', 2),
       /still scheduled.*vm backup hill\/till --to \/nas --off/s,
     )
-    await type(`vm backup ${name} --to /nas --off`)
+    await type(`vm backup ${name} --to /nas --off --yes`)
     await type('backup disconnect /nas')
     t.deepEqual(await ask('backup.places', {}), { places: [] })
     t.regex(await type('backup disconnect /nas', 8), /no repository named \/nas/)
@@ -159,8 +159,11 @@ for (const older of ['no site', 'harbour', 'hill'])
         item: { kind: 'restore' },
       })
       t.regex(await type(`vm backup ${name} --to /nas --every 1d`), /till +\/nas/)
-      await type(`vm backup ${name} --to /nas --off`)
-      t.regex(await type(`vm backup ${name} --to /nas --off`, 2), /no regular backups.*show hill\/till/s)
+      await type(`vm backup ${name} --to /nas --off --yes`)
+      t.regex(
+        await type(`vm backup ${name} --to /nas --off --yes`, 2),
+        /no regular backups.*show hill\/till/s,
+      )
       await apply('1s')
       await apply('2s')
       t.regex(await type('fleet rollback kiosk --wait'), /^published revision 1 as revision 3/)

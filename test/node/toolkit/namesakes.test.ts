@@ -220,8 +220,8 @@ longSerial(
     const health = await run('raft health --group site/hill', 4, 'hill-3')
     t.regex(health, /unreachable: hill-[12]/)
     const keeper = cluster.host(/has the log: (\S+)/.exec(health)?.[1] ?? '')
-    await run('peer remove hill-1 --force --yes')
-    await run('peer remove hill-2 --force --yes')
+    await run('peer remove hill/hill-1 --force --yes')
+    await run('peer remove hill/hill-2 --force --yes')
     keeper.stop(() => keeper.recover('site/hill', () => keeper.start(() => {})))
     await stage.until('the new box knows a leader', () => box.node?.context.agreement.site.leader !== '')
     // While the keeper hands the group over, the site has its majority.

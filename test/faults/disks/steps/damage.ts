@@ -118,7 +118,7 @@ export const DAMAGE_STEPS: Steps = {
       const { base, guest, sector } = await newVictim(world, host, world.dice.pick(['default', 'bulk']))
       const holder = world.partnerOf(host)
       const sinceMs = Date.now()
-      await world.type(`vm protect ${guest.id} --replica ${holder.name} --rpo 15s --keep 1m`)
+      await world.type(`vm protect ${guest.id} --replica ${holder.name} --rpo 15s --keep 1m --yes`)
       await guest.until('to have a replica', ({ safeAt }) => Date.parse(safeAt ?? '') > sinceMs)
       await flipByte(base, sector * SECTOR_BYTES)
       // The first export finds the damage, and may fail before the chunk has come from the holder.

@@ -141,7 +141,7 @@ export const POINT_STEPS: Steps = {
           ({ at, cause }) => cause === 'schedule' && Date.parse(at) >= sinceMs,
         )
       await perhapsInMerge(world, guest)
-      await world.type(`vm protect ${guest.id} --every 10s --keep 1m`)
+      await world.type(`vm protect ${guest.id} --every 10s --keep 1m --yes`)
       await capturing(world, guest, () =>
         patiently(`a point of ${guest.name}`, async () => (await scheduled()).length > 0),
       )

@@ -12,8 +12,8 @@ import { pointsOf } from './points.ts'
 import type { Steps } from './step.ts'
 
 export async function unprotect(world: World, guest: Guest): Promise<void> {
-  await world.type(`vm protect ${guest.id} --failover manual`, guest.host)
-  await world.type(`vm protect ${guest.id} --none`, guest.host)
+  await world.type(`vm protect ${guest.id} --failover manual --yes`, guest.host)
+  await world.type(`vm protect ${guest.id} --none --yes`, guest.host)
   await guest.until('to have no standby', ({ copy }) => !copy)
 }
 
@@ -59,7 +59,7 @@ async function checkTakenOver(world: World, guest: Guest, by: Host, expected: Ex
  */
 export async function replicate(world: World, guest: Guest, holder: Host): Promise<number> {
   await unprotect(world, guest)
-  await world.type(`vm protect ${guest.id} --replica ${holder.name} --rpo 15s --keep 1m`, guest.host)
+  await world.type(`vm protect ${guest.id} --replica ${holder.name} --rpo 15s --keep 1m --yes`, guest.host)
   await mergeUntil(world, guest, 'merged')
   let sinceMs = Date.now()
   const untilSafe = () => guest.until('to have a replica', ({ safeAt }) => Date.parse(safeAt ?? '') > sinceMs)

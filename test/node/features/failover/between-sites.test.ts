@@ -188,12 +188,12 @@ test('a holder whose disk is full disarms its VMs long before their replicas are
 test('a command that ends the failover, or stops the VM, says so if the VM stays armed', async (t) => {
   const mesh = new Sites()
   const ids = ['web', 'db', 'mail', 'wiki'].map((name) => mesh.armed(name))
-  for (const line of ['vm protect mail --failover manual', 'vm stop wiki']) {
+  for (const line of ['vm protect mail --failover manual --yes', 'vm stop wiki']) {
     const { code, err } = await mesh.commandLine(line)
     t.deepEqual([code, /armed/.test(err)], [0, false], err)
   }
   mesh.cluster.network.cutSite('aa')
-  const manual = await mesh.commandLine('vm protect web --failover manual')
+  const manual = await mesh.commandLine('vm protect web --failover manual --yes')
   t.is(manual.code, 4)
   t.regex(manual.err, /web is still armed, because neither bb\/bb-1 nor a majority/)
   const stop = await mesh.commandLine('vm stop db')

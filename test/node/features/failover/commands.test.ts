@@ -70,14 +70,14 @@ long('vm protect returns once the VM is armed, and nothing ends its copy by the 
     for (let round = 0; round < 6; round++) await stage.linger()
     t.notRegex(await near('vm points web'), /schedule/)
     for (const flags of ['--none', '--default', '--rpo off', '--no-standby --rpo 1m'])
-      t.regex(await near(`vm protect web ${flags}`), /^exit 2.*vm set web --failover manual/s, flags)
+      t.regex(await near(`vm protect web ${flags} --yes`), /^exit 2.*vm set web --failover manual/s, flags)
     t.regex(await near('vm protect web --replica hill --remote-rpo 15s'), /^exit 0.*remote rpo: +15s/s)
     await stage.until('a replica', async () =>
       ((await far('vm replica list')) + (await typist(stage, 'hill-2')('vm replica list'))).includes('web'),
     )
-    t.regex(await near('vm protect web --no-replicas'), /^exit 0.*copy of web stays.*rpo: +0\n/s)
-    t.regex(await near('vm set web --failover manual'), /^exit 0.*in sync: each flushed write/s)
-    t.regex(await near('vm protect web --rpo off'), /^exit 0.*copy of web ends/s)
+    t.regex(await near('vm protect web --no-replicas --yes'), /^exit 0.*copy of web stays.*rpo: +0\n/s)
+    t.regex(await near('vm set web --failover manual --yes'), /^exit 0.*in sync: each flushed write/s)
+    t.regex(await near('vm protect web --rpo off --yes'), /^exit 0.*copy of web ends/s)
 
     await near('site protect --every 1h')
     t.regex(await near('vm create shop --image guest --rpo 0'), /^exit 0.*shop is in sync/s)
@@ -86,7 +86,7 @@ long('vm protect returns once the VM is armed, and nothing ends its copy by the 
     t.regex(await near('status'), /keeps its majority after any one failure/)
     t.regex(await near('site protect --rpo 0'), /^exit 0.*rpo: +0\n/s)
     t.regex(await near('vm create db --image guest --failover automatic'), /^exit 0.*db is armed/s)
-    t.regex(await near('site protect --none'), /^exit 2.*vm set db --failover manual/s)
+    t.regex(await near('site protect --none --yes'), /^exit 2.*vm set db --failover manual/s)
   }),
 )
 

@@ -120,7 +120,7 @@ for (const hasVm of [false, true])
     const { code, err, out } = await mesh.type('bb-1', `${SCRIPTED} --yes`)
     t.is(code, 0, err)
     t.is(/web +left/.test(out), hasVm)
-    t.is((await mesh.type('bb-1', 'peer remove aa-1 --force --yes')).code, 0)
+    t.is((await mesh.type('bb-1', 'peer remove aa/aa-1 --force --yes')).code, 0)
   })
 
 long('a VM whose replica is on a silent host does not count as one without a replica', async (t) => {

@@ -75,7 +75,7 @@ for (const [at, lines] of [
 longSerial(
   'the last host of a site sends history after its VM, and stays for replicas only while they may be the last copy',
   played(async ({ history, host, run, sees, stage }, t) => {
-    await run('peer remove hill-2 --yes')
+    await run('peer remove hill/hill-2 --yes')
     await run('vm create db --image guest --host hill-1')
     await run('vm protect db --every 10s --keep 24h')
     await run('vm create web --image guest --host harbour-1')
@@ -89,11 +89,14 @@ longSerial(
       const { out } = await stage.type({ peer: 'hill-1' }, ['vm', 'list', '--json'])
       return /"hostState": ?"(unreachable|lost)"/.test(out)
     })
-    t.regex(await run('peer remove hill-1 --yes', 4), /still has the recovery points of web: no other host/)
+    t.regex(
+      await run('peer remove hill/hill-1 --yes', 4),
+      /still has the recovery points of web: no other host/,
+    )
     await run('vm failover web --force --yes')
     await stage.linger()
     t.regex(
-      await run('peer remove hill-1 --yes'),
+      await run('peer remove hill/hill-1 --yes'),
       /leave the mesh with .*hill-1: the recovery points of web\n/,
     )
     t.deepEqual((await history()).slice(0, before.length), before)
@@ -103,13 +106,13 @@ longSerial(
 longSerial(
   'the last host of a site is removed after its VM has moved to the holder of its replicas',
   played(async ({ history, run, sees }, t) => {
-    await run('peer remove hill-2 --yes')
+    await run('peer remove hill/hill-2 --yes')
     await run('vm create db --image guest --host hill-1')
     await run('vm protect db --every 10s --keep 24h --replica harbour-2 --rpo 30s')
     await sees('vm points db', /harbour-2/)
     const before = await history()
     await run('vm move db --to harbour-2')
-    await run('peer remove hill-1 --yes')
+    await run('peer remove hill/hill-1 --yes')
     t.deepEqual((await history()).slice(0, before.length), before)
   }),
 )

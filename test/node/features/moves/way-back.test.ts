@@ -167,7 +167,7 @@ test('an evacuation and its return restore names, dependencies, bridges, hosts a
     first,
   )
   t.deepEqual([mesh.whereRuns(left), mesh.returning('aa'), mesh.holders(db)], [['cc-1'], [], ['bb-1']])
-  await mesh.type('site protect --none', 'aa-2')
+  await mesh.type('site protect --none --yes', 'aa-2')
   mesh.run(1_000)
   t.deepEqual(mesh.shown(db).protect, {})
 })
@@ -249,7 +249,7 @@ test('a limited site that was lost gets no replica until `site return`', async (
   await mesh.type('site limit cc --yes')
   await mesh.recover('cc')
   mesh.switchOn('cc')
-  await mesh.type('vm protect till --keep 2d')
+  await mesh.type('vm protect till --keep 2d --yes')
   t.deepEqual(
     ids.map((id) => mesh.holders(id)),
     [[], []],

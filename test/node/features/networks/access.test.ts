@@ -88,7 +88,7 @@ test('ports, routes, laptops, rules and checks, from the command line', (t) =>
     await type('network check web nobody', 8)
 
     t.is((await show()).ports[1]?.addresses.length, 2)
-    await type('vm stop db')
+    await type('vm stop harbour/db')
     await type('network check web db', 4, /does not run/)
     await type('vm rename web front')
     await stage.linger()
@@ -187,7 +187,7 @@ test('`status` names the entry host that still works, until the lost one is remo
   )
   mesh.host('cc-1').start()
   mesh.run(40_000)
-  must(mesh.typed('aa-1', 'peer.remove', { name: 'bb-1', force: true }))
+  must(mesh.typed('aa-1', 'peer.remove', { name: 'bb/bb-1', force: true }))
   mesh.run(5_000)
   t.deepEqual(problems(), [])
   t.like(mesh.plan('cc-1')?.entry?.ports, [{ port: 80 }])
@@ -214,7 +214,7 @@ test('an entry host stays awake, is named while it is down, and loses its ways w
     unreachable: ['bb-5'],
   })
   mesh.run(30_000)
-  mesh.value('aa-1', 'peer.remove', { name: 'bb-5', force: true })
+  mesh.value('aa-1', 'peer.remove', { name: 'bb/bb-5', force: true })
   mesh.run(5_000)
   const network = networkNamed(mesh.context('aa-1').agreement.mesh.state, 'shop')
   t.deepEqual([network?.entries, Object.keys(network?.returned ?? {}).length], [{}, 2])

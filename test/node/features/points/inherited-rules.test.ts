@@ -68,15 +68,15 @@ test('a flag adds or ends one kind of protection, and leaves the others', async 
     ['--no-replicas', { rpo: '0' }],
     ['--default', {}],
   ] as const) {
-    await mesh.type(`vm protect db ${flags} --detach`)
+    await mesh.type(`vm protect db ${flags} --detach --yes`)
     t.deepEqual(mesh.shown().protect, { ...rule, backups: [NIGHTLY] }, flags)
   }
-  await mesh.type('vm protect db --none')
+  await mesh.type('vm protect db --none --yes')
   await mesh.type('site protect --every 1h --replica bb --rpo 5m')
   t.deepEqual([mesh.shown().protect, mesh.missed()], [{}, undefined])
 
   await mesh.type('site protect --rpo 0')
-  await mesh.type('site protect --off')
+  await mesh.type('site protect --off --yes')
   t.deepEqual(mesh.value('aa-1', 'site.protect', { changes: {} }), { ...both, site: 'aa' })
 })
 
@@ -104,7 +104,7 @@ test("a rule without `inherit` misses the site's, and status names its VM until 
   mesh.run(30_000)
   t.false(mesh.hasReplica())
   t.deepEqual(mesh.missed()?.next, ['godwit', 'vm', 'protect', 'aa/db', '--inherit'])
-  await mesh.type('vm protect db --no-inherit')
+  await mesh.type('vm protect db --no-inherit --yes')
   t.deepEqual([mesh.shown().protect, mesh.missed()], [{ every: '1h' }, undefined])
   await mesh.type('vm protect db --inherit')
   mesh.until('a replica', () => mesh.hasReplica())
@@ -138,7 +138,7 @@ test('while another site has an older peer, no rule gets the keys that it lacks'
   await mesh.type('site protect --every 1h', 'bb-1')
   await mesh.type('vm backup db --to /nas --plain --every 1d', 'bb-1')
   t.deepEqual(mesh.shown().spec.protect, { every: '1h', backups: [nightly] })
-  await mesh.type('vm protect db --off', 'bb-1')
+  await mesh.type('vm protect db --off --yes', 'bb-1')
   t.deepEqual(mesh.shown().spec.protect, { backups: [nightly] })
   t.regex(mesh.missed()?.text ?? '', /Missing: points.*once every peer of the mesh is upgraded/)
   for (const [method, change] of [
@@ -146,6 +146,6 @@ test('while another site has an older peer, no rule gets the keys that it lacks'
     ['vm.set', { changes: { protect: { inherit: true } } }],
   ] as const)
     t.like(mesh.answer('bb-1', method, { name: 'db', ...change }), { failure: { code: 'FEATURE_OFF' } })
-  await mesh.type('vm protect db --none', 'bb-1')
+  await mesh.type('vm protect db --none --yes', 'bb-1')
   t.deepEqual([mesh.shown().spec.protect, mesh.missed()], [{}, undefined])
 })

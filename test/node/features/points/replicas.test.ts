@@ -160,7 +160,7 @@ test('the replicas of a renamed VM are not deleted under its old name, which ano
   mesh.value('aa-1', 'vm.set', { name: 'web', changes: { name: 'shop' }, dryRun: false })
   mesh.until(
     'the holder knows the name',
-    () => mesh.typed('bb-1', 'replica.delete', { name: 'shop', dryRun: true }).ok,
+    () => mesh.typed('bb-1', 'replica.delete', { name: 'aa/shop', dryRun: true }).ok,
   )
   t.is(held(mesh, id).at(-1)?.point.name, 'web')
   t.like(mesh.typed('bb-1', 'replica.delete', { name: 'aa/web' }), { failure: { code: 'NOT_FOUND' } })

@@ -17,7 +17,7 @@ test('a VM goes back to a snapshot, and forward again to the state that this has
   mesh.run(3_000)
   const latest = mesh.count(id)
   const isSaved = (): boolean => mesh.count(id) >= first && mesh.count(id) < saved + (latest - saved) / 4
-  const { before } = mesh.done('bb-2', 'vm.restore', { name: 'web', point: 'one' })
+  const { before } = mesh.done('bb-2', 'vm.restore', { name: 'aa/web', point: 'one' })
   t.true(isSaved())
   t.like(JSON.parse(mesh.vm('aa-2', id)?.spec ?? ''), { cpus: 1, autostart: false })
   // The disks are made from the same images as before, and still have to be replaced.
@@ -33,7 +33,7 @@ test('a VM goes back to a snapshot, and forward again to the state that this has
     [before, 'snap1', false],
     [second, 'one', false],
   ])
-  mesh.value('bb-1', 'vm.snapshot.delete', { name: 'web', point: 'snap1' })
+  mesh.value('bb-1', 'vm.snapshot.delete', { name: 'aa/web', point: 'snap1' })
   mesh.reboot('aa-2')
   mesh.done('aa-2', 'vm.restore', { name: 'web', point: before })
   t.true(mesh.count(id) >= latest - (latest - saved) / 4)
@@ -92,7 +92,7 @@ test('a stopped VM is restored and stays off; it moves with that state, and goes
   mesh.movesTo('aa-1', 'web', 'bb-1')
   mesh.value('bb-1', 'vm.start', { name: 'web', force: false })
   t.true(mesh.count(id) < late / 2)
-  mesh.done('aa-2', 'vm.restore', { name: 'web', point: before })
+  mesh.done('aa-2', 'vm.restore', { name: 'bb/web', point: before })
   t.true(mesh.count(id) >= late)
   t.deepEqual(mesh.whereRuns(id), ['bb-1'])
 })

@@ -159,7 +159,7 @@ test('a removed peer is told so: at once when it is reachable, and when it comes
   const mesh = new Mesh()
   const statusOf = (host: string): StatusView => mesh.value(host, 'status', {})
   mesh.host('bb-2').kill()
-  mesh.value('aa-1', 'peer.remove', { name: 'bb-2', force: true, dryRun: false })
+  mesh.value('aa-1', 'peer.remove', { name: 'bb/bb-2', force: true, dryRun: false })
   mesh.value('aa-1', 'peer.remove', { name: 'aa-2', force: false, dryRun: false })
   mesh.until('who is in sight knows', () => !statusOf('aa-2').ready, 10_000)
   mesh.host('bb-2').start()

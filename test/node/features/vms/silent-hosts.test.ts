@@ -21,7 +21,7 @@ test('start and stop are recorded for a host that is away, and other commands ch
   const mesh = new Mesh(SITES, 3)
   const id = mesh.running('web', 'aa-3')
   const type = (at: string, method: string, more = {}): string =>
-    said(mesh, mesh.ask(at, method, { name: 'web', ...more }))
+    said(mesh, mesh.ask(at, method, { name: 'aa/web', ...more }))
   mesh.host('aa-3').kill()
   mesh.run(1_000)
   // The last report of the host says that the guest runs.
@@ -32,9 +32,12 @@ test('start and stop are recorded for a host that is away, and other commands ch
     t.regex(type(at, 'vm.move', { to: 'aa-1', mode: 'cold' }), /nothing was changed/)
     t.regex(type(at, 'vm.start'), /^the start of aa\/web is recorded.*godwit vm stop aa\/web$/)
     t.regex(type(at, 'vm.stop', { kill: false }), /^the stop of aa\/web is recorded.*may still run the VM/)
-    t.like(mesh.value(at, 'vm.set', { name: 'web', changes: { labels: {}, cpus: 2 + DESKS.indexOf(at) } }), {
-      waitsFor: 'aa-3',
-    })
+    t.like(
+      mesh.value(at, 'vm.set', { name: 'aa/web', changes: { labels: {}, cpus: 2 + DESKS.indexOf(at) } }),
+      {
+        waitsFor: 'aa-3',
+      },
+    )
   }
   t.deepEqual(mesh.whereRuns(id), ['aa-3'])
   mesh.host('aa-3').start()
@@ -43,7 +46,7 @@ test('start and stop are recorded for a host that is away, and other commands ch
   t.regex(type('bb-1', 'vm.resume'), /^web is stopped; it cannot be resumed/)
   t.is(type('bb-1', 'vm.start'), 'ok')
   t.is(type('bb-1', 'vm.pause'), 'ok')
-  t.like(mesh.value('bb-1', 'vm.reset', { name: 'web' }), { state: 'running' })
+  t.like(mesh.value('bb-1', 'vm.reset', { name: 'aa/web' }), { state: 'running' })
   t.is(type('bb-1', 'vm.delete'), 'ok')
   t.deepEqual(mesh.whereRuns(id), [])
   t.true(mesh.create('web').ok, 'its name is free')
@@ -60,17 +63,17 @@ for (const fault of ['kill', 'cutPower'] as const)
     ]
     for (const [at, method, expected] of cases) {
       mesh.host('aa-3').hypervisor.hangGuest(id)
-      const answers = mesh.ask(at, method, { name: 'web', kill: false })
+      const answers = mesh.ask(at, method, { name: 'aa/web', kill: false })
       mesh.run(1_000)
       mesh.host('aa-3')[fault]()
       t.regex(said(mesh, answers), expected)
       mesh.host('aa-3').start()
       mesh.run(10_000)
-      mesh.value('aa-1', 'vm.stop', { name: 'web', kill: true })
-      mesh.value('aa-1', 'vm.start', { name: 'web' })
+      mesh.value('aa-1', 'vm.stop', { name: 'aa/web', kill: true })
+      mesh.value('aa-1', 'vm.start', { name: 'aa/web' })
     }
     mesh.host('aa-3')[fault]()
-    const deleted = mesh.ask('bb-1', 'vm.delete', { name: 'web', force: false })
+    const deleted = mesh.ask('bb-1', 'vm.delete', { name: 'aa/web', force: false })
     said(mesh, deleted)
     t.like(deleted, [{ value: { waitsFor: 'aa-3' } }])
   })
@@ -81,7 +84,7 @@ test('nothing is recorded for a site that is cut off', (t) => {
   mesh.cluster.network.cutSite('aa')
   mesh.run(40_000)
   for (const method of ['vm.stop', 'vm.delete', 'vm.pause'])
-    t.regex(said(mesh, mesh.ask('bb-1', method, { name: 'web' })), /nothing was changed or recorded/)
+    t.regex(said(mesh, mesh.ask('bb-1', method, { name: 'aa/web' })), /nothing was changed or recorded/)
   mesh.cluster.network.heal()
   mesh.run(20_000)
   t.deepEqual(mesh.whereRuns(id), ['aa-3'])

@@ -382,7 +382,7 @@ long(
     const ofFailed = [
       'vm delete harbour/new',
       'vm set harbour/db --remove-volume bb',
-      'vm set harbour/disc --remove-disk 1',
+      'vm set harbour/disc --remove-disk 1 --yes',
     ]
     const all = [...ofFailed, 'vm set harbour/web --remove-volume aa']
     await stage

@@ -58,7 +58,7 @@ test('a service answers without unhealthy VMs and those of silent hosts', (t) =>
   mesh.until('it is back', answers('aa-1', b.address, c.address))
   mesh.host('cc-1').cutPower()
   mesh.until('the silent host has left', answers('aa-1', b.address))
-  must(mesh.typed('aa-1', 'peer.remove', { name: 'cc-1', force: true }))
+  must(mesh.typed('aa-1', 'peer.remove', { name: 'cc/cc-1', force: true }))
   mesh.until('its route has gone', () => mesh.plan('aa-1')?.routes[c.address] === undefined)
 })
 
@@ -111,7 +111,7 @@ test('a removed entry host ends its router, and its empty site does not hold up 
   const { removal } = mesh.context('cc-1')
   mesh.cluster.network.cutSite('cc')
   mesh.run(20_000)
-  must(mesh.typed('aa-1', 'peer.remove', { name: 'cc-1', force: true }))
+  must(mesh.typed('aa-1', 'peer.remove', { name: 'cc/cc-1', force: true }))
   mesh.cluster.network.heal()
   mesh.until('it has heard', () => removal.isOut(), 120_000)
   mesh.until('its router has gone', () => mesh.plan('cc-1') === undefined, 5_000)

@@ -104,7 +104,7 @@ test('the key of a removed peer ends, also at a host whose peer was down', (t) =
   const { mesh, relay, here, there, talk } = open('ports-random')
   talk(10_000)
   here.kill()
-  mesh.value('aa-1', 'peer.remove', { name: 'cc-1', force: true })
+  mesh.value('aa-1', 'peer.remove', { name: 'cc/cc-1', force: true })
   here.start()
   mesh.run(10_000)
   t.is(talk(1_000), 10)
