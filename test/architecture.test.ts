@@ -114,6 +114,7 @@ const ADAPTERS =
 /** Files outside those folders that touch the machine or wait, each with its reason. All others are cores and ports. */
 const SHELLS: Readonly<Record<string, string>> = {
   'protocols/beat.ts': 'times the periodic work of adapters and of the real clock',
+  'protocols/descriptors.ts': 'looks for programs, for adapters that start them',
   'protocols/engine-flags.ts': 'sets flags of V8, for adapters',
   'protocols/exit.ts': 'ends the process, for entry points',
   'storage/images/answer-promise.ts': 'lets an adapter await a port',
@@ -308,6 +309,16 @@ const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
       .filter((from) => !from.startsWith('.') && !from.startsWith('node:'))
       .filter((from) => !OWNERS.some(([name, owner]) => owns(name, from) && owner.test(file)))
       .map((from) => `may not import ${from}`),
+  // The keeper closes descriptors by itself, also on a host without Perl.
+  "a peer's child processes get only their own descriptors": ({ code, file, imports }) =>
+    imports.includes('node:child_process') &&
+    !/^(test|simulator|node\/(cli|packaging))\/|\/keeper\.ts$/.test(file)
+      ? [
+          ...code.matchAll(
+            /(?<![\w.])(?:spawn|spawnSync|execFile|execFileSync|fork)\((?!\s*\.\.\.closingOthers|\w+: )/g,
+          ),
+        ].map(([call]) => `${call}…) needs closingOthers`)
+      : [],
   'a core imports only pure modules of Node': ({ file, imports }) =>
     imports
       .filter((from) => isCore(file) && from.startsWith('node:') && !PURE_BUILTINS.has(from))

@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { closingOthers } from '../../protocols/descriptors.ts'
 import about from '../../package.json' with { type: 'json' }
 
 /** Returns the commit's id, or an empty string if the sources have no git history or the host has no git. */
@@ -11,6 +12,8 @@ export function commit(): string {
   const root = join(import.meta.dirname, '../..')
   // Without this check, git would report the commit of any repository that encloses these sources.
   if (!existsSync(join(root, '.git'))) return ''
-  const git = spawnSync('git', ['describe', '--always', '--dirty'], { cwd: root, encoding: 'utf8' })
+  const git = spawnSync(
+    ...closingOthers('git', ['describe', '--always', '--dirty'], { cwd: root, encoding: 'utf8' }),
+  )
   return git.status === 0 ? git.stdout.trim() : ''
 }

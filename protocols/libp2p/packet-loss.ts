@@ -5,6 +5,7 @@
  * The counts come from `ss`, which runs on demand, at most every LOOK_MS. Without `ss` the loss is unknown.
  */
 import { execFile } from 'node:child_process'
+import { closingOthers } from '../descriptors.ts'
 import { isIP } from 'node:net'
 
 const LOOK_MS = 30_000
@@ -58,8 +59,9 @@ export class PacketLoss {
 export const readSockets: Read = (addresses) =>
   new Promise((resolve, reject) => {
     const filter = addresses.flatMap((address, at) => [...(at === 0 ? [] : ['or']), 'dst', address])
-    execFile('ss', ['-tinHO', 'state', 'established', ...filter], { timeout: SS_MS }, (error, text) =>
-      error === null ? resolve(text) : reject(error),
+    execFile(
+      ...closingOthers('ss', ['-tinHO', 'state', 'established', ...filter], { timeout: SS_MS }),
+      (error, text) => (error === null ? resolve(text) : reject(error)),
     )
   })
 

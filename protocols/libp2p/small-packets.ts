@@ -13,6 +13,7 @@ import { spawn } from 'node:child_process'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import net, { type NetConnectOpts } from 'node:net'
+import { closingOthers } from '../descriptors.ts'
 import type { Connection, Transport } from '@libp2p/interface'
 import type { Multiaddr } from '@multiformats/multiaddr'
 import { DIAL_MS_MAX } from '../limits.ts'
@@ -159,10 +160,12 @@ export async function smallPacketSocket(host: string): Promise<Partial<NetConnec
   const { BoundSocket } = net as unknown as { BoundSocket: new (options: object) => BoundSocket }
   const handle = new BoundSocket({ host: family === 6 ? '::' : '0.0.0.0' })
   try {
-    const perl = spawn('perl', ['-e', SET_LIMIT], {
-      stdio: ['ignore', 'ignore', 'ignore', handle.fd()],
-      timeout: DIAL_MS_MAX,
-    })
+    const perl = spawn(
+      ...closingOthers('perl', ['-e', SET_LIMIT], {
+        stdio: ['ignore', 'ignore', 'ignore', handle.fd()],
+        timeout: DIAL_MS_MAX,
+      }),
+    )
     const [code] = (await once(perl, 'exit')) as [number | null]
     if (code !== 0) throw new Error('TCP_MAXSEG cannot be set')
   } catch (error) {

@@ -7,6 +7,7 @@ import { once } from 'node:events'
 import { readdirSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import type { Readable } from 'node:stream'
+import { closingOthers } from '../../../protocols/descriptors.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { GUEST_DIAL_MS } from '../../../protocols/limits.ts'
 import { runProgram } from '../../base/program.ts'
@@ -28,7 +29,7 @@ import { unlessGone } from './groups.ts'
 const OUTPUT_BYTES_MAX = 16 * MIB
 
 export const enter = (args: readonly string[], stdio: StdioOptions): ChildProcess =>
-  spawn('nsenter', args, { stdio, cwd: '/', detached: true, env: { PATH: searchPath() } })
+  spawn(...closingOthers('nsenter', args, { stdio, cwd: '/', detached: true, env: { PATH: searchPath() } }))
 
 /** Runs a command in a container, with the user, the environment and the confinement of the container's own command. */
 export async function runIn(

@@ -8,6 +8,7 @@
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { closingOthers } from '../../../protocols/descriptors.ts'
 import { runProgram } from '../../base/program.ts'
 import { qemuFailure } from '../common/failures.ts'
 import { unlessAborted } from '../common/waits.ts'
@@ -63,12 +64,14 @@ export async function hold(
 async function startGuard(groups: readonly string[]): Promise<(() => Promise<unknown>) | undefined> {
   const freezer = freezerOf(groups)
   if (freezer === undefined) return undefined
-  const guard = spawn('/bin/sh', ['-c', GUARD, 'godwit-hold-guard', freezer.off, freezer.path], {
-    detached: true,
-    stdio: ['pipe', 'ignore', 'ignore'],
-    cwd: '/',
-    env: { PATH: process.env['PATH'] },
-  })
+  const guard = spawn(
+    ...closingOthers('/bin/sh', ['-c', GUARD, 'godwit-hold-guard', freezer.off, freezer.path], {
+      detached: true,
+      stdio: ['pipe', 'ignore', 'ignore'],
+      cwd: '/',
+      env: { PATH: process.env['PATH'] },
+    }),
+  )
   await once(guard, 'spawn')
   const ended = once(guard, 'exit')
   return () => {

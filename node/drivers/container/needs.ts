@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { release } from 'node:os'
 import { join } from 'node:path'
+import { closingOthers } from '../../../protocols/descriptors.ts'
 import { textOf } from '../../base/files.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { identityOf } from '../common/tools.ts'
@@ -63,7 +64,9 @@ let fuse: { readonly of: string | undefined; readonly has: boolean } | undefined
 function hasFuseExport(): boolean {
   const of = identityOf('qemu-storage-daemon')
   if (fuse === undefined || fuse.of !== of) {
-    const { status, stdout } = spawnSync('qemu-storage-daemon', ['--help'], { timeout: 2_000 })
+    const { status, stdout } = spawnSync(
+      ...closingOthers('qemu-storage-daemon', ['--help'], { timeout: 2_000 }),
+    )
     fuse = { of, has: status !== 0 || stdout.includes('fuse') }
   }
   return fuse.has

@@ -16,6 +16,7 @@ import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import type { Writable } from 'node:stream'
+import { closingOthers } from '../../../protocols/descriptors.ts'
 import { describeFailure, failureOf } from '../../../protocols/errors.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { Stage, Taken } from '../moment.ts'
@@ -152,12 +153,14 @@ export async function startGuard(
   { cgroup, name }: Pick<HeldGuest, 'cgroup' | 'name'>,
 ): Promise<Writable> {
   const program = [process.execPath, '--disable-warning=ExperimentalWarning', PROGRAM, JSON.stringify(order)]
-  const child = spawn('/bin/sh', ['-c', GUARD, 'godwit-hold-guard', cgroup, ...program], {
-    detached: true,
-    stdio: ['pipe', 'pipe', 'ignore'],
-    cwd: '/',
-    env: { PATH: process.env['PATH'] },
-  })
+  const child = spawn(
+    ...closingOthers('/bin/sh', ['-c', GUARD, 'godwit-hold-guard', cgroup, ...program], {
+      detached: true,
+      stdio: ['pipe', 'pipe', 'ignore'],
+      cwd: '/',
+      env: { PATH: process.env['PATH'] },
+    }),
+  )
   child.unref()
   child.stdin.on('error', () => {})
   const failed = once(child, 'close').then(() => Promise.reject(qemuFailure(name, 'its guard did not start')))

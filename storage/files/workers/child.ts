@@ -5,9 +5,11 @@
  *
  * Invariant: the child does not outlive its peer, which holds the lock of the data folder.
  */
-import { type ChildProcess, fork } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { extname } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { closingOthers } from '../../../protocols/descriptors.ts'
 import { compiledCode } from './compiled-code.ts'
 import { type Handlers, type Message, ThreadCalls } from './thread-calls.ts'
 
@@ -37,14 +39,16 @@ export class Child {
   readonly #process: ChildProcess
 
   constructor({ args = [], env, errorOf, file, handlers = {}, idleMs }: ChildOptions) {
-    const child = fork(new URL(file.href.replace(/\.ts$/, extname(import.meta.filename))), args, {
-      execArgv: ['--max-semi-space-size=2'],
-      env: { ...process.env, ...compiledCode(), ...env },
-      serialization: 'advanced',
-      stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
-      // The child is detached so that Ctrl-C reaches only the peer, which then shuts its children down cleanly.
-      detached: true,
-    })
+    const program = fileURLToPath(file.href.replace(/\.ts$/, extname(import.meta.filename)))
+    const child: ChildProcess = spawn(
+      ...closingOthers(process.execPath, ['--max-semi-space-size=2', program, ...args], {
+        env: { ...process.env, ...compiledCode(), ...env },
+        serialization: 'advanced',
+        stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
+        // The child is detached so that Ctrl-C reaches only the peer, which then shuts its children down cleanly.
+        detached: true,
+      }),
+    )
     this.#process = child
     let idle: NodeJS.Timeout | undefined
     const waits = (isWaiting: boolean): void => {

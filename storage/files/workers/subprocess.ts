@@ -4,6 +4,7 @@
  */
 import { type ChildProcessWithoutNullStreams, spawn, type SpawnOptions } from 'node:child_process'
 import type { Readable } from 'node:stream'
+import { closingOthers } from '../../../protocols/descriptors.ts'
 
 /** This much of the end of standard error is kept, which is enough for some lines. */
 const TAIL_BYTES = 4_000
@@ -26,7 +27,7 @@ export function startProgram(
   options: SpawnOptions = {},
 ): { child: ChildProcessWithoutNullStreams; ended: Promise<Exit> } {
   const env = options.env ?? { ...process.env, LC_ALL: 'C' }
-  const child = spawn(program, args, { ...options, env, killSignal: 'SIGKILL' })
+  const child = spawn(...closingOthers(program, args, { ...options, env, killSignal: 'SIGKILL' }))
   let tail = Buffer.alloc(0)
   child.stderr?.on('data', (part: Buffer) => (tail = Buffer.concat([tail, part]).subarray(-TAIL_BYTES)))
   // Write errors are ignored, because the program may exit before it has read its input.

@@ -6,6 +6,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { mkdirSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { closingOthers } from '../../../../protocols/descriptors.ts'
 import { textOf } from '../../../base/files.ts'
 import { isAlive, type ProcessId, signalProcess, statFields } from '../../../base/processes.ts'
 import { ENVIRONMENT, pathOf, type Program, run, setupFailure } from './programs.ts'
@@ -92,7 +93,7 @@ export class Namespace {
    */
   spawn(program: Program, args: readonly string[]): ChildProcessWithoutNullStreams {
     const words = ['--pdeathsig', 'KILL', ...this.enter, pathOf(program), ...args]
-    const child = spawn(pathOf('setpriv'), words, { env: ENVIRONMENT })
+    const child = spawn(...closingOthers(pathOf('setpriv'), words, { env: ENVIRONMENT }))
     child.on('error', () => {}).stdin.on('error', () => {})
     return child
   }
@@ -110,7 +111,9 @@ export function startDaemon(
 ): ProcessId {
   mkdirSync(dirname(file), { recursive: true })
   const [first = '', ...words] = [...(inside?.enter ?? []), pathOf(program), ...args]
-  const child = spawn(first, words, { detached: true, stdio: 'ignore', cwd: '/', env: ENVIRONMENT })
+  const child = spawn(
+    ...closingOthers(first, words, { detached: true, stdio: 'ignore', cwd: '/', env: ENVIRONMENT }),
+  )
   child.on('error', () => {}).unref()
   if (child.pid === undefined) throw setupFailure(program, 'it cannot be started')
   const id = { pid: child.pid, startTime: startTimeOf(child.pid) }

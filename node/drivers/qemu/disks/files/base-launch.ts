@@ -5,6 +5,7 @@ import type { Socket } from 'node:net'
 import { dirname, extname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import { closingOthers } from '../../../../../protocols/descriptors.ts'
 import { type Failure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import type { Order } from '../../../../../storage/files/bases/base-process.ts'
 import type { FileChunkStore } from '../../../../../storage/files/chunks/chunk-store.ts'
@@ -72,12 +73,14 @@ export async function launchBase(
     held: chunks.files.folders(),
   }
   await mkdir(dirname(order.socket), { recursive: true, mode: 0o700 })
-  const child = spawn(process.execPath, ['--max-semi-space-size=2', PROGRAM], {
-    detached: true,
-    stdio: ['pipe', incomplete ? 'pipe' : 'ignore', 'pipe', order.isAhead === true ? 'pipe' : 'ignore'],
-    cwd: '/',
-    env: { ...process.env, ...compiledCode() },
-  })
+  const child = spawn(
+    ...closingOthers(process.execPath, ['--max-semi-space-size=2', PROGRAM], {
+      detached: true,
+      stdio: ['pipe', incomplete ? 'pipe' : 'ignore', 'pipe', order.isAhead === true ? 'pipe' : 'ignore'],
+      cwd: '/',
+      env: { ...process.env, ...compiledCode() },
+    }),
+  )
   const [input, misses, errors, ahead] = child.stdio as unknown as Pipes
   child.unref()
   // A process that ends with unread input resets its pipes, also after all was written. It reports its own failure.
