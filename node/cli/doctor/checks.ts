@@ -9,7 +9,6 @@ import type { DialBack, StatusView } from '../../rpc/views.ts'
 import type { RouterFault } from '../../drivers/network/router.ts'
 import type { Firewall } from '../../drivers/network/firewalls.ts'
 import type { Means } from '../../drivers/common/loopback-means.ts'
-import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { type Finding, type Found, ok, problem, skipped, warning } from './finding.ts'
 import { judgeOffice, type OfficeFacts } from './office.ts'
 import { judgePacketSizes, judgeWebAddresses, type WebTrial } from './paths.ts'
@@ -62,7 +61,6 @@ export type Facts = {
     readonly name: string
     readonly path: string
     readonly isMissing: boolean
-    readonly allowsSetuid: boolean
   }[]
   /**
    * The host's bridges. `wanted` are those in the configuration. `denied` are those that exist but that guests may not
@@ -324,24 +322,18 @@ export const CHECKS: readonly Check[] = [
   },
   {
     name: 'folders',
-    looksAt:
-      'whether the folders for containers exist, and whether one of them can leave a setuid program there',
+    looksAt: 'whether the folders for containers exist',
     judge({ folders = [] }) {
-      const found = folders.flatMap(({ allowsSetuid, isMissing, name, path }) => {
-        if (isMissing)
-          return problem(
+      const found = folders
+        .filter(({ isMissing }) => isMissing)
+        .map(({ name, path }) =>
+          problem(
             `folder ${name}: there is no folder ${path}`,
             'mount or create it, or remove it from folders',
-          )
-        if (!allowsSetuid) return []
-        const mount = shellWords(['mount', '--bind', '-o', 'nosuid', path, path])
-        return warning(
-          `folder ${name}: a container can leave a setuid-root program in ${path}, for any user of this host`,
-          `add :ro to its path; or ${mount}, and the same in /etc/fstab`,
+          ),
         )
-      })
       if (folders.length === 0) return [ok('the configuration names none')]
-      return found.length > 0 ? found : [ok('they exist, and take no setuid program')]
+      return found.length > 0 ? found : [ok('they exist')]
     },
   },
   {

@@ -32,7 +32,6 @@ import { readFlash } from '../../drivers/qemu/firmware-files.ts'
 import { lacksNewCertificates } from '../../drivers/qemu/secure-boot.ts'
 import { findMeans } from '../../drivers/common/loopback-means.ts'
 import { LoopbackTable } from '../../drivers/common/loopback-table.ts'
-import { lastLine, outputOf } from '../../../storage/files/workers/subprocess.ts'
 import { readHostFolder } from '../../vm/container-folders.ts'
 import { mayHaveJoinFiles } from '../boxes/join-files.ts'
 import { absenceOf } from '../../cluster/data-folder/absence.ts'
@@ -97,7 +96,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
       : undefined,
     nat: isPeersUser(dataDir) ? await findMeans(new LoopbackTable(dataDir)) : undefined,
     bridges: { wanted: config.bridges, found, denied, stranded: stranded.flat() },
-    folders: await Promise.all(Object.entries(config.folders).map(folderFacts)),
+    folders: Object.entries(config.folders).map(folderFacts),
     devices: await checkDevices(config.devices),
     ports: portsOf(config).map(({ address, key, port }) => {
       const forward = { protocol: 'tcp' as const, address, port, guestPort: 0 }
@@ -155,14 +154,9 @@ async function acceleratorOf(config: Config, status: StatusView | undefined): Pr
   return status?.driver === 'kvm' ? { name: 'kvm', why: '' } : { name: probed.accelerator, why: probed.why }
 }
 
-async function folderFacts([name, written]: [string, string]): Promise<
-  NonNullable<Facts['folders']>[number]
-> {
-  const { isReadOnly, path } = readHostFolder(written)
-  const options = await outputOf(['findmnt', '--noheadings', '--output=OPTIONS', '--target', path], TOOL_MS)
-  // If several mounts are stacked on the path, the last mount applies.
-  const isSafe = isReadOnly || /\b(nosuid|noexec)\b/.test(lastLine(options))
-  return { name, path, isMissing: !existsSync(path), allowsSetuid: !isSafe }
+function folderFacts([name, written]: [string, string]): NonNullable<Facts['folders']>[number] {
+  const { path } = readHostFolder(written)
+  return { name, path, isMissing: !existsSync(path) }
 }
 
 /** Returns whether this command has the peer's rights, so that its trials tell what the peer can do. */

@@ -2,7 +2,7 @@
 import { readFile, realpath } from 'node:fs/promises'
 
 /** A line of /proc/self/mountinfo. `device` is a number such as `253:0`, and `source` mostly the path of a block device. */
-type MountRow = Readonly<Record<'id' | 'parent' | 'device' | 'point' | 'type' | 'source', string>>
+type MountRow = Readonly<Record<'id' | 'parent' | 'device' | 'point' | 'options' | 'type' | 'source', string>>
 
 /**
  * Returns an id that is equal for folders on the same file system, as long as it stays mounted. `stat` cannot give
@@ -30,11 +30,17 @@ export function mountIn(mountinfo: string, path: string): MountRow | undefined {
 
 export const mountsIn = (mountinfo: string): MountRow[] =>
   mountinfo.split('\n').flatMap((line) => {
-    const [id = '', parent = '', device = '', , point] = line.split(' ')
+    const [id = '', parent = '', device = '', , point, options = ''] = line.split(' ')
     const [type = '', source = ''] = line.split(' - ')[1]?.split(' ') ?? []
     if (point === undefined) return []
-    return { id, parent, device, point: unescaped(point), type, source: unescaped(source) }
+    return { id, parent, device, point: unescaped(point), options, type, source: unescaped(source) }
   })
+
+/** Returns whether the host would honour the setuid bit of a program in the folder at the real path `path`, or below it. */
+export function honoursSetuid(mountinfo: string, path: string): boolean {
+  const below = mountsIn(mountinfo).flatMap(({ point }) => (isAtOrAbove(path, point) ? [point] : []))
+  return [path, ...below].some((each) => !/\b(nosuid|noexec)\b/.test(mountIn(mountinfo, each)?.options ?? ''))
+}
 
 export const isAtOrAbove = (point: string, path: string): boolean =>
   point === '/' || `${path}/`.startsWith(`${point}/`)

@@ -32,6 +32,7 @@ import { freeze, killGroups, thaw, usageIn } from './groups.ts'
 import { hold } from './hold.ts'
 import { checkRoom, isFull } from './room.ts'
 import { bundleOf, HOME } from './runc-config.ts'
+import { foldersOf } from '../../vm/container-folders.ts'
 import { runProgram } from '../../base/program.ts'
 
 /** The time that the supervisor gets for a kill or a reset. A kill flushes the container's cached writes. */
@@ -56,6 +57,8 @@ export class Container {
   readonly process: GuestProcess
   readonly home: string
   readonly pid: number
+  /** Whether the container mounts a folder of the host. */
+  readonly hasHostFolder: boolean
   /** The open connections to the container. They are closed when it ends, because they would otherwise hang. */
   readonly sockets = new Set<Socket>()
   /** Why this peer has killed the container, if it has. */
@@ -83,6 +86,7 @@ export class Container {
     this.pid = processes.guest.pid
     this.#groups = record.groups ?? []
     const spec = specOf({ spec: record.spec ?? '' })
+    this.hasHostFolder = foldersOf(spec).length > 0
     this.#slots = slotted(spec).map(({ slot }) => slot)
     this.#mounts = slotted(spec).flatMap((disk) =>
       isImageOf(spec, disk) ? [] : join(this.home, `disks/${disk.slot}`),

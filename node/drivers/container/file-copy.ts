@@ -46,7 +46,7 @@ export async function copyFiles(
     '--root=/usr',
     `--wd=${root}`,
     ...(asUser ? ['/bin/setpriv', ...owner, `--ambient-caps=${OVERRIDES}`] : []),
-    ...(await commandOf(root, order, isOff, failure)),
+    ...(await commandOf(root, order, { isOff, keepsSetId: !container.hasHostFolder }, failure)),
   ]
   const tar = enter(words, 'pipe')
   let said = ''
@@ -113,7 +113,7 @@ export async function copyFiles(
 async function commandOf(
   root: string,
   { entry, keepsOwners, path }: FileCopy,
-  isOff: boolean,
+  { isOff, keepsSetId }: Readonly<Record<'isOff' | 'keepsSetId', boolean>>,
   failure: (why: string) => Error,
 ): Promise<string[]> {
   const found = await resolveInside(root, path)
@@ -153,6 +153,7 @@ async function commandOf(
     name,
     owners,
     `|${(await mountsOf(root)).join('|')}|`,
+    keepsSetId ? '--same-permissions' : '--no-same-permissions',
   ]
 }
 

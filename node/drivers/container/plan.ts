@@ -31,6 +31,8 @@ type PlanInputs = {
   readonly groups: Groups
   /** The folders that the host's configuration offers to containers. */
   readonly folders: Readonly<Record<string, string>>
+  /** The names of the writable ones in which the host would honour a program's setuid bit. */
+  readonly setuidFolders: readonly string[]
   /** Whether the container is only mounted for `vm cp`. No command then runs, and all its own mounts are writable. */
   readonly isIdle: boolean
   /** The host's architecture, as `process.arch` names it. */
@@ -129,6 +131,9 @@ function memberSteps(
   // A container that is only mounted for `vm cp` gets a program that always exists, because runc looks for the program
   // even if it does not start it.
   const process = terms.isIdle ? { ...command, argv: ['/proc/self/exe'] } : command
+  const refusesSetId = mounts.some(
+    ({ folder = '', readOnly }) => readOnly !== true && terms.setuidFolders.includes(folder),
+  )
   const isWhole = command.system && renamesFolders(machine.spec)
   const names = ofHost.filter(({ path }) => command.system && /^\/etc\/host(s|name)$/.test(path))
   return [
@@ -145,7 +150,7 @@ function memberSteps(
     [
       'config',
       bundle,
-      JSON.stringify(runcConfig(machine, process, groups, [...mounts, ...ofHost])),
+      JSON.stringify(runcConfig(machine, process, groups, [...mounts, ...ofHost], refusesSetId)),
       ...names.map((each) => `,${JSON.stringify(bindText(each))}`),
     ],
     command.system ? ['terminal'] : ['pipes', command.user.uid],

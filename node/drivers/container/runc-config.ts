@@ -54,14 +54,21 @@ export const bindText = ({ path, source }: Bind): object =>
     ? mount(path, 'tmpfs', 'nosuid,nodev,mode=1777')
     : mount(path, 'bind', 'rbind', `${HOME}/${source}`)
 
+/**
+ * @param refusesSetId Whether the container can write to a folder of the host, where its root is the host's root. It
+ * may then give no program the setuid or setgid bit or a file capability, because any user of the host could run it.
+ * No container can make a device node, which needs a capability of the host.
+ */
 export function runcConfig(
   { name, spec }: Pick<MachineConfig, 'name' | 'spec'>,
   { argv, env, system, user, workdir }: ContainerProcess,
   groups: Groups,
   binds: readonly Bind[],
+  refusesSetId: boolean,
 ): object {
   const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
     .split(' ')
+    .filter((each) => !(refusesSetId && each === 'SETFCAP'))
     .map((each) => `CAP_${each}`)
   // The container's supervisor replaces -1 with the start of the free range of user and group ids that it has reserved.
   const ids = [{ containerID: 0, hostID: -1, size: IDS.size }]
@@ -103,7 +110,7 @@ export function runcConfig(
         'net.ipv4.ip_unprivileged_port_start': '0',
         'net.ipv4.ping_group_range': `0 ${IDS.size - 1}`,
       },
-      seccomp: seccompOf(system),
+      seccomp: seccompOf(system, refusesSetId),
       // A system container gets no masked paths, because it could unmount the masks. In any container those files are
       // protected because the host's root owns them.
       ...(!system && { maskedPaths: [...MASKED, '/sys/firmware'], readonlyPaths: READ_ONLY }),

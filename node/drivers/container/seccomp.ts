@@ -47,31 +47,71 @@ const ENOSYS = 38
 /** Application containers may not use this flag, because in a new user namespace a process has every capability again. */
 const CLONE_NEWUSER = 0x1000_0000
 
-export function seccompOf(isSystem: boolean): object {
-  const newUser = (valueTwo: number): object => ({
-    index: 0,
-    op: 'SCMP_CMP_MASKED_EQ',
-    value: CLONE_NEWUSER,
-    valueTwo,
-  })
-  const refusal = { action: 'SCMP_ACT_ERRNO', errnoRet: EPERM }
+/**
+ * The calls that set a file's mode, with the positions of their arguments for the mode and for the flags of `open`.
+ * `mkdir` ignores the two bits.
+ */
+const SETTING_MODES: readonly { names: string; mode: number; flags?: number }[] = [
+  { names: 'chmod fchmod creat mknod', mode: 1 },
+  { names: 'fchmodat fchmodat2 mknodat', mode: 2 },
+  { names: 'open', mode: 2, flags: 1 },
+  { names: 'openat', mode: 3, flags: 2 },
+]
+const SET_ID_BITS = [0o4000, 0o2000]
+/** O_CREAT and O_TMPFILE. Without them `open` ignores its mode, which may then have any value. */
+const CREATING_BITS = [0o100, 0o2000_0000]
+const REFUSAL = { action: 'SCMP_ACT_ERRNO', errnoRet: EPERM }
+
+/** @param refusesSetId Whether the container may not set the setuid or setgid bit of any file. */
+export function seccompOf(isSystem: boolean, refusesSetId: boolean): object {
+  // A filter cannot read the mode of `openat2`.
+  const limited = refusesSetId ? ['openat2', ...SETTING_MODES.flatMap(({ names }) => names.split(' '))] : []
+  const unlimited = Object.values(ALLOWED)
+    .flatMap((names) => names.split(/\s+/))
+    .filter((name) => !limited.includes(name))
   return {
     defaultAction: 'SCMP_ACT_ERRNO',
     defaultErrnoRet: ENOSYS,
     syscalls: [
-      allow(Object.values(ALLOWED).join(' ')),
+      allow(unlimited.join(' ')),
+      ...(refusesSetId ? SETTING_MODES.flatMap(withoutSetId) : []),
       ...Object.values(FAMILIES).map((value) =>
         allow('socket socketpair', { index: 0, op: 'SCMP_CMP_EQ', value }),
       ),
       ...(isSystem
         ? [allow(OF_SYSTEMS)]
         : [
-            allow('clone unshare', newUser(0)),
-            { ...allow('clone unshare', newUser(CLONE_NEWUSER)), ...refusal },
+            allow('clone unshare', lacksBits(0, [CLONE_NEWUSER])),
+            { ...allow('clone unshare', hasBit(0, CLONE_NEWUSER)), ...REFUSAL },
           ]),
     ],
   }
 }
+
+function withoutSetId({ flags, mode, names }: (typeof SETTING_MODES)[number]): object[] {
+  const creating = flags === undefined ? [[]] : CREATING_BITS.map((bit) => [hasBit(flags, bit)])
+  return [
+    allow(names, lacksBits(mode, SET_ID_BITS)),
+    ...(flags === undefined ? [] : [allow(names, lacksBits(flags, CREATING_BITS))]),
+    ...creating.flatMap((conditions) =>
+      SET_ID_BITS.map((bit) => ({ ...allow(names, ...conditions, hasBit(mode, bit)), ...REFUSAL })),
+    ),
+  ]
+}
+
+const masked = (index: number, value: number, valueTwo: number): object => ({
+  index,
+  op: 'SCMP_CMP_MASKED_EQ',
+  value,
+  valueTwo,
+})
+const hasBit = (index: number, bit: number): object => masked(index, bit, bit)
+const lacksBits = (index: number, bits: readonly number[]): object =>
+  masked(
+    index,
+    bits.reduce((all, bit) => all | bit),
+    0,
+  )
 
 const allow = (names: string, ...args: object[]): object => ({
   names: names.split(/\s+/),

@@ -8,7 +8,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { mkdir, realpath, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, realpath, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { must } from '../../../protocols/outcome.ts'
@@ -20,6 +20,8 @@ import { processOf } from '../../vm/container-process.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
 import { makeGroup, removeGroup } from '../common/control-group.ts'
+import { honoursSetuid } from '../common/file-system.ts'
+import { foldersOf, readHostFolder } from '../../vm/container-folders.ts'
 import { qemuFailure, staleEpoch, wrongState } from '../common/failures.ts'
 import { messages, startFailure, startKeeper } from '../common/keeper.ts'
 import {
@@ -144,9 +146,10 @@ export async function startContainer(
     await writeRecord(folder, record, token)
     await host.loopback?.cover(folder, record)
     await mkdir(dirname(folder.socket('console')), { recursive: true, mode: 0o700 })
+    const setuidFolders = await setuidFoldersOf(machine, host)
     const plan = planOf(
       { ...machine, disks },
-      { folder, members, cards, groups, folders: host.folders, isIdle, arch: process.arch },
+      { folder, members, cards, groups, folders: host.folders, setuidFolders, isIdle, arch: process.arch },
     )
     await writeFile(folder.file('plan'), writePlan(plan), { mode: 0o600 })
     const args = [...UNSHARE, 'perl', SUPERVISOR, folder.file('plan')]
@@ -209,6 +212,17 @@ async function claimFolder({ disks, epoch, name }: QemuMachine, folder: MachineF
   if (!(await revokePermit(folder, LOCK_SECONDS))) throw wrongState(name, 'running', 'started')
   const newest = await newestEpoch(folder)
   if (newest !== undefined && compareEpochs(newest, epoch) > 0) throw staleEpoch(name, newest, epoch)
+}
+
+/** Returns the container's writable folders of the host in which a setuid program would take effect. */
+async function setuidFoldersOf({ spec }: QemuMachine, { folders }: Host): Promise<string[]> {
+  const found: string[] = []
+  for (const name of foldersOf(spec)) {
+    const { isReadOnly, path } = readHostFolder(folders[name] ?? '')
+    const real = await realpath(path).catch(() => path)
+    if (!isReadOnly && honoursSetuid(await readFile('/proc/self/mountinfo', 'utf8'), real)) found.push(name)
+  }
+  return found
 }
 
 /**

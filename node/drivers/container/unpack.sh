@@ -1,14 +1,15 @@
 # The host's end of a `vm cp` into a container (file-copy.ts). It unpacks beside the target, and replaces nothing until all has arrived.
 #
-#   sh -c SCRIPT unpack FOLDER NAME OWNERS MOUNTS
+#   sh -c SCRIPT unpack FOLDER NAME OWNERS MOUNTS MODES
 #
 # NAME: for the one entry of the archive, or empty. OWNERS: --same-owner or --no-same-owner. MOUNTS: the container's, each between two |.
-folder=$1 name=$2 owners=$3 mounts=$4
+# MODES: --same-permissions, or --no-same-permissions, with which tar leaves out the setuid and setgid bits.
+folder=$1 name=$2 owners=$3 mounts=$4 modes=$5
 trap exit TERM
 arrived=$(mktemp -d "$folder/.godwit-cp-XXXXXX") || exit
 trap 'rm -rf "$arrived"' EXIT
 chown --reference="$folder" "$arrived" 2>&- && chmod --reference="$folder" "$arrived"
-tar -xp --numeric-owner "$owners" -C "$arrived" || exit
+(umask 0 && exec tar -x "$modes" --numeric-owner "$owners" -C "$arrived") || exit
 
 fail() { echo "$1" >&2 && exit 2; }
 is_folder() { [ -d "$1" ] && [ ! -L "$1" ]; }

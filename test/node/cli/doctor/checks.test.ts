@@ -55,7 +55,7 @@ const withRoot = (why: string): Partial<Facts> => ({
   peer: { ...running, status: { ...status, rootGuests: ['web', 'db'].map((name) => ({ name, why })) } },
 })
 
-const media = { name: 'media', path: '/srv', isMissing: false, allowsSetuid: false }
+const media = { name: 'media', path: '/srv', isMissing: false }
 const networks = { isUsed: true, lacks: [], overlaps: [], firewalls: [] }
 
 const absence = { folder: '/var/lib/godwit', mountPoint: '/var/lib/godwit', locked: ['godwit'] }
@@ -111,7 +111,6 @@ const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, 
     /passt/,
   ],
   ['folders', 'problem', /no folder \/srv/, { folders: [{ ...media, isMissing: true }] }],
-  ['folders', 'warning', /setuid/, { folders: [{ ...media, allowsSetuid: true }] }, /nosuid \/srv \/srv/],
   ['qemu', 'warning', /UEFI/, { uefi: false }, /ovmf/],
   ['kvm', 'warning', /without KVM/, { accelerator: { name: 'tcg', why: '/dev/kvm: ENOENT' } }, /VT-x/],
   ['kvm', 'warning', /EACCES/, { accelerator: { name: 'tcg', why: '/dev/kvm: EACCES' } }, /usermod/],
