@@ -13,7 +13,7 @@ cd "$work"
 # The kernel is only unpacked: its package would spend a minute on an initrd.
 unshare --mount mmdebstrap --quiet --variant=essential --dpkgopt=force-unsafe-io \
   --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
-  --include=systemd-sysv,udev,kmod,busybox-static,qemu-system-x86,qemu-utils,qemu-guest-agent,iproute2,procps,e2fsprogs,runc,slirp4netns,skopeo,umoci,erofs-utils \
+  --include=systemd-sysv,udev,kmod,busybox-static,qemu-system-x86,qemu-utils,qemu-guest-agent,iproute2,nftables,procps,e2fsprogs,runc,slirp4netns,skopeo,umoci,erofs-utils \
   --include=adduser,debconf,libatomic1,libstdc++6,dbus,wireguard-tools,nftables,dnsmasq-base,ufw,docker.io ${1:+"--include=$*"} \
   --customize-hook='systemctl --root="$1" disable docker.service docker.socket containerd.service' \
   --customize-hook='export APT_CONFIG=$MMDEBSTRAP_APT_CONFIG

@@ -12,7 +12,7 @@ commands:
     lacks: the apt repository; test/drills/apt-repository.test.ts installs from it
   apt purge godwit:
     lacks: the Debian package; test/drills/packages.test.ts installs it
-  apt install qemu-system-x86 qemu-utils iproute2 libatomic1:
+  apt install qemu-system-x86 qemu-utils iproute2 nftables libatomic1:
     lacks: apt and the npm package; test/drills/packages.test.ts installs it
   npm install -g ./godwit-[0-9]*.tgz:
     lacks: apt and the npm package; test/drills/packages.test.ts installs it
