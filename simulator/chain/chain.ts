@@ -11,6 +11,7 @@ import { type Ran, Terminals } from '../terminals.ts'
 import type { World } from '../world.ts'
 import { adviceIn, checkAdvice } from './checkers/advice.ts'
 import { Applied } from './checkers/applied.ts'
+import { BrokenPaths } from './checkers/broken-paths.ts'
 import { Changes } from './checkers/changes.ts'
 import { Data } from './checkers/data.ts'
 import { Points } from './checkers/points.ts'
@@ -49,6 +50,7 @@ export class Chain {
   /** The first violation of each rule for each subject. A run continues after a violation. */
   readonly findings: Finding[] = []
   readonly #applied: Applied
+  readonly #brokenPaths: BrokenPaths
   readonly #changes: Changes
   readonly #points: Points
   readonly #results: Results
@@ -69,6 +71,7 @@ export class Chain {
     this.orders = new Orders(this.shops)
     this.data = new Data(this.shops, this.orders, this.flag)
     this.#applied = new Applied(this.shops, this.orders, this.flag)
+    this.#brokenPaths = new BrokenPaths(this.shops, this.flag)
     this.#changes = new Changes(this.shops, this.orders, this.flag)
     this.#points = new Points(this.shops, this.orders, this.flag)
     this.#results = new Results(this.shops, this.orders, this.data, this.flag)
@@ -176,6 +179,7 @@ export class Chain {
     this.#points.look()
     this.#rollouts.look()
     this.#takeovers.look((host, sinceMs) => this.#isCalm(host, sinceMs))
+    this.#brokenPaths.look((host) => this.#isStruck(host))
     this.coverage.ran(this.shops.guests())
     for (const host of this.shops.cluster.hosts) {
       this.#addresses.check(host)
@@ -200,10 +204,13 @@ export class Chain {
     this.shops.world.record(printStep(step).replace(/^\S+ /, ''))
   }
 
+  #isStruck(host: SimHost): boolean {
+    return [...this.#faults.values()].flat().includes(host)
+  }
+
   #isCalm(host: SimHost, sinceMs: number): boolean {
-    const isStruck = [...this.#faults.values()].flat().includes(host)
     return (
-      !isStruck &&
+      !this.#isStruck(host) &&
       (this.#healedMs.get(host) ?? -Infinity) + AFTERMATH_MS < sinceMs &&
       !this.shops.recovered.has(host.terms.site)
     )

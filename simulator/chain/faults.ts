@@ -3,6 +3,7 @@
  * that ends the fault.
  */
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
+import { armedIn } from '../../node/state/site-leases.ts'
 import type { SimHost } from '../host.ts'
 import { byHand } from '../scenarios/split/interventions.ts'
 import { OFFICE, type Shops } from './shops.ts'
@@ -86,6 +87,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
       return () => network.healPair(host.terms.id, id)
     },
   },
+  'broken-path': { weight: 2, strike: breakPath },
   'clock-jump': {
     weight: 0.5,
     strike({ peer }) {
@@ -149,6 +151,25 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
 export function recoverLog(shops: Shops, host: SimHost, group: string): void {
   if (group !== MESH_GROUP) shops.recovered.add(group.replace('site/', ''))
   byHand(host, (up) => host.recover(group, up))
+}
+
+/**
+ * Breaks the path from a host's site to one other site: that of the holder of one of its armed VMs, or else that of the
+ * mesh's leader, or else any.
+ */
+function breakPath(host: SimHost, shops: Shops): () => void {
+  const { site } = host.terms
+  const mesh = host.node?.context.agreement.mesh
+  const vms = [...shops.vms().values()].filter((vm) => vm.site === site)
+  const peers = [...vms.map(({ id }) => mesh && armedIn(mesh.state, id)?.holder), mesh?.leader]
+  const sites = [...peers.flatMap((peer) => shops.hostOf(peer)?.terms.site ?? []), ...shops.sites]
+  const other = sites.find((each) => each !== site) ?? OFFICE
+  const mend = shops.cluster.cutPath(site, other)
+  shops.brokenPaths.set(host, other)
+  return () => {
+    shops.brokenPaths.delete(host)
+    mend()
+  }
 }
 
 function steal(how: 'noticed' | 'unnoticed'): Fault['strike'] {

@@ -196,6 +196,17 @@ const LOSS_OF_SITE: Readonly<Record<string, Upset>> = {
       await type(`site return ${site}`, shops.cluster.host(`${OFFICE}-1`))
     },
   },
+  'broken path to the holder, which may lead the mesh': {
+    after: ['site-armed'],
+    async act({ dice, shops, strike, type, vm, wait }) {
+      const { host, site } = vm()
+      if (dice.chance(0.7)) await type(`raft transfer --to ${OFFICE}-1`, shops.cluster.host(`${OFFICE}-1`))
+      strike(host, 'broken-path', OUTAGE_MS)
+      await wait(OUTAGE_MS + SETTLING_MS)
+      // Another fault may have led to a takeover meanwhile.
+      if (vm().site !== site) await type(`site return ${site}`, shops.cluster.host(`${OFFICE}-1`))
+    },
+  },
   'loss of its site and of the holder, which returns first': {
     after: ['site-armed'],
     async act({ shops, strike, type, vm, wait }) {

@@ -86,6 +86,8 @@ export class Shops {
   readonly away = new Map<SimHost, number>()
   /** Hosts that never return. */
   readonly dead = new Set<SimHost>()
+  /** The paths between two sites that are broken, each as a host of one site and the name of the other site. */
+  readonly brokenPaths = new Map<SimHost, string>()
   /** The dead hosts that a thief has, and whether their owner knows that before sending a spare. */
   readonly stolen = new Map<SimHost, 'noticed' | 'unnoticed'>()
   /** Sites whose log an operator has recovered or restored, so that it may lack what was committed. */

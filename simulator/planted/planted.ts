@@ -31,6 +31,7 @@ export const SIMULATIONS = {
   split: ['split'],
   live: ['live'],
   points: chainScript('points-expire-and-follow'),
+  'broken-path': chainScript('path-to-holder-and-leader'),
   failover: ['failover'],
   'site-failover': ['site-failover'],
   fleets: ['fleets'],

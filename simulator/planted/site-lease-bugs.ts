@@ -123,4 +123,13 @@ export const SITE_LEASE_BUGS: readonly Bug[] = [
     rule: 'bounded loss',
     edits: { [HOST]: [[`&& isTimely &&`, `&&`]] },
   },
+  {
+    id: 'S12',
+    name: 'only-straight-to-the-leader',
+    seenIn: 'Raft followers that lose their path to a leader which keeps its majority',
+    what: 'a host cannot disarm its VM while the holder leads the mesh, and only the path between the two is broken',
+    by: 'broken-path',
+    rule: 'frozen in reach',
+    edits: { 'node/cluster/raft/detours.ts': [[`.filter(isReached)`, `.slice(0, 0)`]] },
+  },
 ]

@@ -70,6 +70,29 @@ export const PLOTS: Readonly<Record<string, Plot>> = {
       yield* sleep(OUTLASTS_TAKE_MS)
     },
   },
+  'path to the holder broken': {
+    isTimed: true,
+    *run(stage) {
+      const { cluster, dice, holder, third } = stage
+      const leader = dice.pick([holder, holder, third, ...stage.harbour])
+      yield* attempt(type(stage, leader, 'raft.transfer', { group: MESH_GROUP, to: leader.terms.name }))
+      yield* pause(stage, 0, 20_000)
+      stage.mayNotFreeze = true
+      stage.mends.push(cluster.cutPath('harbour', 'hill'))
+      yield* sleep(OUTLASTS_TAKE_MS)
+    },
+  },
+  'path to the holder flaps': {
+    *run(stage, host) {
+      delayProposals(stage, host, 'lease-disarm', stage.dice.below(SITE_TAKE_MS))
+      for (let round = 0; round < 3; round++) {
+        const mend = stage.cluster.cutPath('harbour', 'hill')
+        yield* pause(stage, 5_000, OUTLASTS_TAKE_MS)
+        mend()
+        yield* pause(stage, 0, 15_000)
+      }
+    },
+  },
   'peers restarted': {
     isTimed: true,
     *run(stage, host) {

@@ -4,7 +4,7 @@
  *
  *   one owner        no guest runs twice, and the old guest does not run once a takeover is committed
  *   bounded loss     a takeover loses at most the rpo and SITE_LEASE_MS of the guest's count
- *   no freeze        the guest is not frozen when only its holder is lost, or when peers restart in an orderly way
+ *   no freeze        the guest is not frozen when only its holder or the path to it is lost, or when peers restart in an orderly way
  *   armed again      in the end the VM runs at its first site, and is armed
  */
 import { attempt, poll, type Routine, sleep, suspend } from '../../../node/base/routine.ts'
