@@ -25,7 +25,7 @@ type Patch = Record<string, unknown>
 type Shown = { readonly spec: Pick<VmSpec, 'name' | 'protect'>; readonly protect?: Protection | undefined }
 
 /** What a peer of the VM's site knows. */
-export type Surroundings = {
+type Surroundings = {
   readonly site: Protection
   readonly isNear: IsNear
   /** Whether all peers of the mesh know `inherit` and `without`. Any other host would not start the VM. */

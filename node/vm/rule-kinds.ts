@@ -22,7 +22,7 @@ export type IsNear = (target: string) => boolean
 export const NONE_NEAR: IsNear = () => false
 
 /** The kinds of a rule, in which no value depends on another kind. */
-export type Parts = {
+type Parts = {
   readonly points: Pick<Protection, 'every' | 'keep'>
   readonly replicas: { readonly targets: readonly string[]; readonly rpo?: string | undefined }
   /** The targets that name the preferred standby, or undefined if the rule has no standby. */

@@ -186,8 +186,8 @@ async function protectVm(session: Session): Promise<number> {
     session.note(`its automatic failover has no effect without: godwit vm protect ${name} --rpo 0`)
   if (captureMsOf(rule) === undefined) session.note(`no recovery points of ${vm.name} are made regularly`)
   else if (spec.protect === undefined) session.note(`${vm.name} has the rule of its site`)
-  else if (spec.protect.inherit)
-    session.note(`${vm.name} follows its site's rule in what its own does not set`)
+  else if (spec.protect.inherit && Object.keys(rule).some((key) => !(key in (spec.protect ?? {}))))
+    session.note(`${vm.name} inherits a part of this rule from its site`)
   return 0
 }
 

@@ -250,6 +250,7 @@ longSerial(
     )
 
     await run('vm delete harbour/till hill/till --yes')
+    await stage.linger()
     for (const [key, each] of records)
       records.set(key, { ...each, point: { ...each.point, vm: `else${each.point.vm.slice(4)}` } })
     const ids = (await backups('till')).map(({ vm }) => vm)
@@ -257,7 +258,7 @@ longSerial(
       'restore /nas till',
       'restore /nas hill/till',
       'restore /nas --all',
-      'prune /nas hill/till --keep 1d',
+      'prune /nas hill/till --keep 1d --yes',
     ])
       t.regex(await run(`backup ${line}`, 2), new RegExp(ids.join('.*')))
     t.regex(
