@@ -18,16 +18,20 @@ test('the newest log has the highest generation, then the most committed entries
 
 /** Creates `late` on the shop's voter while its other host is off. The voter dies, and the other host returns. */
 async function outgrow(shops: Shops): Promise<{ dead: SimHost; survivor: SimHost }> {
-  const dead = shops.cluster.host('shop-2')
-  const survivor = shops.cluster.host('shop-1')
-  await shops.type('image import base /base', 0, 'shop-2')
   await shops.terminals.sleep(60_000)
-  await shops.type('vm create early --image base --host shop-2', 0, 'shop-2')
-  await shops.type('vm protect early --replica shop-1 --rpo 1h', 0, 'shop-2')
+  const leads = ({ node }: SimHost): number => Number(node?.context.agreement.site.role === 'leader')
+  const [survivor, dead] = shops.cluster.hostsOf('shop').toSorted((a, b) => leads(a) - leads(b)) as [
+    SimHost,
+    SimHost,
+  ]
+  const { name } = dead.terms
+  await shops.type('image import base /base', 0, name)
+  await shops.type(`vm create early --image base --host ${name}`, 0, name)
+  await shops.type(`vm protect early --replica ${survivor.terms.name} --rpo 1h`, 0, name)
   await shops.terminals.sleep(10_000)
   survivor.cutPower()
-  await shops.type('vm create late --image base --host shop-2', 0, 'shop-2')
-  await shops.type('vm protect late --replica office --rpo 1h', 0, 'shop-2')
+  await shops.type(`vm create late --image base --host ${name}`, 0, name)
+  await shops.type('vm protect late --replica office --rpo 1h', 0, name)
   await shops.terminals.sleep(30_000)
   dead.cutPower()
   return { dead, survivor }
@@ -45,7 +49,7 @@ test.serial('a spare gets a VM that was created while the surviving host was off
     // The survivor cannot catch up, like a host that went off before its log named the peers with copies.
     survivor.node.context.agreement.site.learn = () => undefined
     await shops.plugs('spare', (await shops.ordersSpare(dead)).token)
-    await lists(shops, /late +shop +shop-2 +running/)
+    await lists(shops, /late +shop +shop-. +running/)
     await shops.until('the job ends', async () => /replace .*done/.test(await shops.type('job list')))
     t.notRegex(await shops.type('status'), /did not come back/)
   })
@@ -57,8 +61,8 @@ longSerial('a forced failover keeps a VM that was created while the surviving ho
     const { survivor } = await outgrow(shops)
     survivor.start()
     await shops.terminals.sleep(60_000)
-    await shops.type('vm failover shop/early --force --yes', 0, 'shop-1')
-    t.regex(await shops.type('vm list', 0, 'shop-1'), /^late /m)
+    await shops.type('vm failover shop/early --force --yes', 0, survivor.terms.name)
+    t.regex(await shops.type('vm list', 0, survivor.terms.name), /^late /m)
   })
 })
 
@@ -75,7 +79,7 @@ longSerial('status names a VM that a spare has not got because the log lacks it'
     await shops.terminals.sleep(10_000)
     const status = await shops.type('status', 0, 'depot-1')
     const [advice = ''] = /vm failover \S+(?= brings it back)/.exec(status.replaceAll(/\s+/g, ' ')) ?? []
-    t.regex(status, /late did not come back with the spare for shop\/shop-2/)
+    t.regex(status, /late did not come back with the spare for shop\/shop-./)
     await shops.type(`${advice} --yes`)
     await shops.until('it is back', async () => !/did not come back/.test(await shops.type('status')))
   })
@@ -96,7 +100,7 @@ for (const knower of ['the restoring host', 'another survivor', 'a survivor that
       const [snapshot] = restorer.snapshots.values()
       if (knower !== 'the restoring host') restorer.cutPower()
       await terminals.sleep(60_000)
-      await shops.type('peer remove shop-2 --yes')
+      await shops.type('peer remove shop/shop-2 --yes')
       await terminals.sleep(10_000)
       for (const host of cluster.hosts) if (host.running) host.cutPower()
       byHand(restorer, (up) => restorer.restoreGroup(snapshot as Uint8Array, up))

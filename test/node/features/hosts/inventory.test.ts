@@ -146,6 +146,8 @@ test.serial(
 longSerial(
   'the volume of a VM whose host is dead survives on its standby',
   played(async ({ host, run, sees, stage, volume }, t) => {
+    // The next VM needs this image, which must not die with harbour-1.
+    await run('image pull guest')
     await run(`${CREATE} --volume data`)
     await run('vm protect db --rpo 0 --replica harbour-2')
     stamp(volume('data'), 'orders')
