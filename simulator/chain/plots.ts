@@ -93,7 +93,7 @@ export async function outgrowHost(
   const name = fresh('late')
   const bringBack = strike(other, 'power-cut', 2 * OUTAGE_MS)
   await type(`vm create ${name} --host ${leader.terms.name} --image base`, leader)
-  await type(`vm protect ${site}/${name} --replica ${OFFICE} --rpo 2m --failover manual`, leader)
+  await type(`vm protect ${site}/${name} --replica ${OFFICE} --rpo 2m --failover manual --yes`, leader)
   await wait(SETTLING_MS)
   strike(leader, 'death', OUTAGE_MS)
   bringBack()

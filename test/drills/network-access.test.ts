@@ -195,7 +195,7 @@ longSerial('a port with two entry hosts outlasts one of them, and follows a reco
   // The recovery is refused until the site has been silent for long enough.
   await until(
     'the recovery',
-    async () => /till +ok/.test((await attempt('site recover hill --to town --force')).out),
+    async () => /till +ok/.test((await attempt('site recover hill --to town --force --yes')).out),
     300_000,
   )
   await answers(NEIGHBOUR, QUAY, 'till')

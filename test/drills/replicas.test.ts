@@ -53,7 +53,7 @@ test('a VM is taken over in its site, and forked at another one', async (t) => {
   await typed(crane, 'status')
   t.regex(await typed(mast, 'vm failover web --dry-run'), /is lost: \d+s[^]*takeover/)
   t.is((await run(crane, 'vm failover web')).code, 4)
-  await typed(mast, 'vm failover web --force --yes')
+  await typed(mast, 'vm failover harbour/web --force --yes')
   t.true((await firstCount(crane, id)) >= least)
   await mesh.up(heron)
   await until(
@@ -66,7 +66,10 @@ test('a VM is taken over in its site, and forked at another one', async (t) => {
   await mesh.kill(heron)
   await cutPower(crane)
   await untilNamed(mast, /site\s+recover/)
-  t.regex((await run(mast, 'vm failover web --force')).err, /no majority[^]*--recover-mesh.*--as NAME/)
+  t.regex(
+    (await run(mast, 'vm failover harbour/web --force --yes')).err,
+    /no majority[^]*--recover-mesh.*--as NAME/,
+  )
   const forked = must(await run(mast, 'vm failover web --as web --json'))
   t.log(forked.err)
   t.true((await firstCount(mast, itemOf<{ result: { id: string } }>(forked).result.id)) >= later)

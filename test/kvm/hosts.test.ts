@@ -101,7 +101,7 @@ test('its standby takes over with the same disk', async (t) => {
   t.regex(await host.godwit('vm list'), /web +harbour +quay +running/)
   t.true((await count()) > before)
   await host.startPeers()
-  await host.awaits('godwit vm protect web --none')
+  await host.awaits('godwit vm protect web --none --yes')
 })
 
 test('doctor moves a guest with a card there and back, and says that KVM ran it', async (t) => {

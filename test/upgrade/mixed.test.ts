@@ -14,6 +14,7 @@ import { LAUNCHER, Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { hasGuestfish } from '../../node/drivers/qemu/guestfish.ts'
 import { leastOf } from '../node/api/samples.ts'
 import { FIRST, FOURTH, launcherOf, released } from './released.ts'
+import { exactKindOf } from '../../node/rpc/exact-names.ts'
 
 const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
 
@@ -228,7 +229,7 @@ async function askEverything(t: ExecutionContext, mesh: Mesh, vm: string, free: 
       const all = questions(mesh, { peer, vm, free, n: n++ })
       for (const method of Object.keys(OPERATIONS) as Method[]) {
         const { params, refused = [] } = all[method] ?? aboutNothing(method)
-        const outcome = await mesh.try(asked, method, params)
+        const outcome = await mesh.try(asked, method, await withSite(mesh, asked, method, params))
         const known = Object.hasOwn(first.OPERATIONS, method) ? refused : [...refused, 'UNSUPPORTED']
         const isGood = outcome.ok || known.includes(outcome.failure.code)
         if (!isGood)
@@ -236,6 +237,16 @@ async function askEverything(t: ExecutionContext, mesh: Mesh, vm: string, free: 
       }
     }
   t.deepEqual(faults, [])
+}
+
+/** Adds the site to the name in a request that takes a bare name only for the site of the asked peer. */
+async function withSite(mesh: Mesh, asked: Peer, method: Method, params: object): Promise<object> {
+  const kind = exactKindOf(method, params)
+  if (kind !== 'vm' && kind !== 'peer') return params
+  const { name } = params as { name: string }
+  const found =
+    kind === 'vm' ? await vmNamed(mesh, asked, name) : mesh.peers.find((peer) => peer.name === name)
+  return found === undefined ? params : { ...params, name: `${found.site}/${name}` }
 }
 
 /** Guests move both ways between all of them, and every operation is asked of each about each other. */

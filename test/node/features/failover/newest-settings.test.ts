@@ -86,7 +86,7 @@ for (const [line, name] of COMMANDS) {
 
 test('a VM whose replication has been ended comes back without that rule', async (t) => {
   const { mesh } = replicated()
-  await type(mesh, 'vm protect web --no-replicas')
+  await type(mesh, 'vm protect web --no-replicas --yes')
   const { protect } = specOf(mesh.context('aa-1').vms.grants()[0]!)
   mesh.run(2_000)
   mesh.host('aa-1').cutPower()

@@ -57,7 +57,7 @@ test('its host refuses a stop while a move is in hand, and does not forget it in
 test('who removes the only voter of a group by force is told which group that is, from its own site and from another', (t) => {
   const mesh = new Mesh()
   mesh.running('web', 'aa-1')
-  const params = { name: 'aa-1', force: true, dryRun: true }
+  const params = { name: 'aa/aa-1', force: true, dryRun: true }
   for (const at of ['aa-2', 'bb-1']) {
     const told = mesh.value<{ orphans: string[]; leaderless: string[] }>(at, 'peer.remove', params)
     t.true(told.leaderless.includes('site/aa'), at)
