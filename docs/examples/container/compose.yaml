@@ -6,6 +6,8 @@ x-peer: &peer
     GODWIT_DRIVER: tcg
     GODWIT_HTTP_LISTEN: 0.0.0.0:4780
     GODWIT_HTTP_TOKENS: 'off'
+  # The peer uses nftables to keep its guests from the loopback of its container.
+  cap_add: [NET_ADMIN]
   restart: unless-stopped
 
 services:
