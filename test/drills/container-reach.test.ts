@@ -77,7 +77,8 @@ test.serial(
 
 test.serial('a container that cannot write to a folder keeps those modes for its own files', async (t) => {
   t.is(await godwit('vm exec reader -- /usr/bin/perl -e', MARK, '/tmp'), 'capable')
-  t.is(await godwit(`vm exec reader -- stat -c %a /tmp/chmod${0o4755}`), '4755')
+  // The name has the mode 04755 in decimal.
+  t.is(await godwit('vm exec reader -- stat -c %a /tmp/chmod2541'), '4755')
 })
 
 test.serial("a container's own packets for 127.0.0.1 do not reach the host's loopback", async (t) => {

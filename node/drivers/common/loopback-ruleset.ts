@@ -13,7 +13,7 @@ import type { Forward } from '../../vm/forwards.ts'
  */
 export const DIAL_ADDRESS = '127.47.10.1'
 
-export type BlockedGuest = {
+type BlockedGuest = {
   readonly group: number
   readonly forwards: readonly Forward[]
   /** The ports of other peers on this machine to which QEMU itself connects, for a synchronous copy or a move. */

@@ -18,12 +18,9 @@ const VERSIONS = '/usr/lib/godwit-versions'
  * such a release. The file is not part of the package, because a rollback replaces those. Like the table, it lasts
  * until the host reboots.
  */
-const ROLLBACK = {
-  path: '/run/systemd/system/godwit.service.d/loopback.conf',
-  text: `[Service]
-ExecStartPre=-/bin/sh -c 'test -e ${VERSIONS}/current/node/drivers/qemu/nat-filter.pl || nft delete table inet ${NAME}'
-`,
-}
+const ROLLBACK_FILE = '/run/systemd/system/godwit.service.d/loopback.conf'
+/** Every release that knows the table has this file. */
+const SIGN_OF_RELEASE = `${VERSIONS}/current/node/drivers/qemu/nat-filter.pl`
 
 const refusedElement = z.object({
   elem: z.object({
@@ -40,7 +37,7 @@ const listing = z.object({
   ),
 })
 
-export type RefusedPort = readonly [group: number, protocol: string, port: number]
+type RefusedPort = readonly [group: number, protocol: string, port: number]
 type Chains = Map<string, string[]>
 
 export class LoopbackTable {
@@ -71,7 +68,7 @@ export class LoopbackTable {
     const isWhole = stamps.length === [...chains.values()].flat().length
     if (isDormant || !isWhole || stamps.some((each) => each !== stamp)) {
       await run('nft', asArguments(loopbackTable(this.#name, chains, stamp)))
-      await prepareRollback().catch(() => {})
+      await prepareRollback(this.#name).catch(() => {})
     }
     return items
       .flatMap(({ set }) => set?.elem ?? [])
@@ -107,10 +104,11 @@ export class LoopbackTable {
 /** The commands are arguments and no file, so that a full disk cannot keep the table from coming back. */
 const asArguments = (lines: readonly string[]): string[] => lines.map((line) => `${line}\n`)
 
-async function prepareRollback(): Promise<void> {
-  const units = join(ROLLBACK.path, '../..')
-  if (!process.execPath.startsWith(`${VERSIONS}/`) || !existsSync(units) || existsSync(ROLLBACK.path)) return
-  await mkdir(dirname(ROLLBACK.path), { recursive: true })
+async function prepareRollback(table: string): Promise<void> {
+  const units = join(ROLLBACK_FILE, '../..')
+  if (!process.execPath.startsWith(`${VERSIONS}/`) || !existsSync(units) || existsSync(ROLLBACK_FILE)) return
+  await mkdir(dirname(ROLLBACK_FILE), { recursive: true })
+  const step = `ExecStartPre=-/bin/sh -c 'test -e ${SIGN_OF_RELEASE} || nft delete table inet ${table}'`
   // Every rollback reloads the units, so systemd has read the file by then.
-  await writeFile(ROLLBACK.path, ROLLBACK.text, { mode: 0o644 })
+  await writeFile(ROLLBACK_FILE, `[Service]\n${step}\n`, { mode: 0o644 })
 }

@@ -9,7 +9,11 @@ trap exit TERM
 arrived=$(mktemp -d "$folder/.godwit-cp-XXXXXX") || exit
 trap 'rm -rf "$arrived"' EXIT
 chown --reference="$folder" "$arrived" 2>&- && chmod --reference="$folder" "$arrived"
-(umask 0 && exec tar -x "$modes" --numeric-owner "$owners" -C "$arrived") || exit
+(
+  # Without this, --no-same-permissions would take away more bits.
+  [ "$modes" = --same-permissions ] || umask 0
+  exec tar -x "$modes" --numeric-owner "$owners" -C "$arrived"
+) || exit
 
 fail() { echo "$1" >&2 && exit 2; }
 is_folder() { [ -d "$1" ] && [ ! -L "$1" ]; }
