@@ -54,7 +54,7 @@ test.serial('a list of peers asks the other sites for their load', (t) => {
 test.serial('a command reaches a site without a connection, and its effect shows everywhere', (t) => {
   closeUnused()
   t.is(far.peer?.transport.path(mesh.host('aa-1').terms.id), undefined)
-  const answers = mesh.ask(far.terms.name, 'vm.stop', { name: 'web', kill: true })
+  const answers = mesh.ask(far.terms.name, 'vm.stop', { name: 'aa/web', kill: true })
   mesh.until('it is answered', () => answers[0]?.ok === true, 2_000)
   mesh.run(3_000)
   for (const host of mesh.cluster.hosts) t.like(vmsAt(host), [{ state: 'stopped' }])
