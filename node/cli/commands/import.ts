@@ -7,7 +7,7 @@ export const IMPORT: Command = {
   summary: 'Print the specs of containers for a Compose file',
   about:
     'It needs no peer. Comments at the top list the commands to type before and after `godwit apply`, and what was left behind. ' +
-    'Passwords are not printed: they become secrets, whose values it writes to the folder NAME.secrets beside the Compose file.',
+    'Passwords are not printed: it writes them to the private folder NAME.secrets beside the Compose file.',
   arguments: [{ name: 'file', summary: 'Compose file, or - for standard input', file: 'read' }],
   options: [
     {

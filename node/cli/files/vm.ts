@@ -2,6 +2,7 @@
  * The document of a VM: a spec, and where the VM is created. node/vm/applied-spec.ts decides which keys are applied to
  * an existing VM.
  */
+import { isAbsolute, join } from 'node:path'
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { checkValue } from '../../base/config/yaml.ts'
@@ -27,6 +28,7 @@ import { isWithheld } from '../../vm/withheld-user-data.ts'
 import { causeOfError, unlessOlder } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import { untilRunning } from '../waits/start.ts'
+import { readText } from '../input/text-input.ts'
 import { checked, mistake, type Source } from './documents.ts'
 import { fleetAt } from './fleet-differences.ts'
 import {
@@ -60,6 +62,13 @@ const keys = z.strictObject({
   host: z.string().optional().describe('the host on which it is created'),
   start: z.boolean().default(true).describe('whether it starts when it is created'),
   secrets: secretSources.default({}),
+  userDataFile: z
+    .string()
+    .min(1)
+    .optional()
+    .describe(
+      'a file with `cloudInit.userData`, to keep it out of git; the path starts at the folder of this file',
+    ),
   ...unplaced.omit({ removedDisks: true }).partial({ name: true }).shape,
 })
 const schema = withSizeAlias('memory', keys, withImpliedFirmware)
@@ -72,10 +81,25 @@ type Shown = Answer<'vm.show'>
 
 export const VM: Kind = {
   schema,
-  read(source) {
-    const { applied: _, host, name, secrets, site, start, vm = name, ...rest } = checked(source, schema)
+  read(source, io) {
+    const {
+      applied: _,
+      host,
+      name,
+      secrets,
+      site,
+      start,
+      userDataFile,
+      vm = name,
+      ...rest
+    } = checked(source, schema)
     if (vm === undefined || vm !== (name ?? vm))
       mistake(source, ['vm'], vm === undefined ? 'is missing' : `differs from the name ${name}`)
+    if (userDataFile !== undefined) {
+      if (rest.cloudInit !== undefined) mistake(source, ['userDataFile'], 'excludes cloudInit')
+      const path = isAbsolute(userDataFile) ? userDataFile : join(source.folder, userDataFile)
+      Object.assign(rest, { cloudInit: { userData: readText(io, path) } })
+    }
     const read = checkValue(writtenSpec, { ...rest, name: vm })
     const spec = 'why' in read ? mistake(source, read.path, read.why) : plain(read.value)
     const userData = spec.cloudInit?.userData ?? ''

@@ -68,7 +68,7 @@ export async function importCompose(session: Session): Promise<number> {
   return 0
 }
 
-/** Writes the values of secrets into a folder that only this user can enter, and that git ignores. */
+/** Writes the containers' user data into a folder that only this user can enter, and that git ignores. */
 async function writeSecrets(
   session: Session,
   folder: string,

@@ -1,12 +1,11 @@
 /**
- * Takes the private values out of the documents for a Compose file, so that the documents can be kept in git. Each
- * value becomes a secret whose source is a file, and the user data refers to that secret.
+ * Takes the private values out of the documents for a Compose file, so that the documents can be kept in git. The
+ * values go into the user data, and the document names a file for it. They are not made sealed secrets, because a
+ * container with those cannot move to another site, or be recovered there, until it is sealed for that site.
  *
  * A value is private if compose-service.ts has put it into the user data, or if it comes from a variable of the shell
  * or of `.env`, which its owner has kept out of the Compose file.
  */
-import { variablesIn } from '../env-file.ts'
-import type { SecretSources } from '../secret-sources.ts'
 import type { Composed } from './compose.ts'
 import { fitsUserData } from './compose-service.ts'
 import { type Keys, withoutUndefined } from './foreign-vm.ts'
@@ -18,16 +17,13 @@ type Document = Keys & {
   readonly container?: Member
   readonly sidecars?: Readonly<Record<string, Member>>
   readonly cloudInit?: { readonly userData: string }
-  readonly secrets?: SecretSources
 }
 
 /** The shortest value of a variable that counts as private. A shorter one is likely a number or a switch. */
 const LENGTH_MIN = 6
-/** The longest name of a secret is 63 characters. This leaves room for a prefix and a number. */
-const NAME_MAX = 56
 
 /**
- * Returns the documents without their private values, and those values by the paths of their files.
+ * Returns the documents without their private values, and the user data by the paths of its files.
  * @param folder The folder for the files.
  */
 export function withoutPrivateValues(
@@ -37,7 +33,13 @@ export function withoutPrivateValues(
   const outside = variables.filter((value) => value.length >= LENGTH_MIN)
   const isPrivate = (value: string): boolean => outside.some((each) => value.includes(each))
   const files = new Map<string, string>()
-  const changed = documents.map((document) => withSecrets(withUserData(document, isPrivate), folder, files))
+  const changed = documents.map((document) => {
+    const { cloudInit, ...rest } = withUserData(document, isPrivate)
+    if (cloudInit === undefined) return rest
+    const userDataFile = `${folder}/${rest.name}.env`
+    files.set(userDataFile, cloudInit.userData)
+    return { ...rest, userDataFile }
+  })
   return { documents: changed, files }
 }
 
@@ -60,30 +62,4 @@ function withUserData(document: Document, isPrivate: (value: string) => boolean)
     )
   const cloudInit = userData === '' ? undefined : { userData }
   return withoutUndefined({ ...document, container, sidecars, cloudInit })
-}
-
-/** Replaces each value in the user data by a reference to a secret, and adds the value to `files`. */
-function withSecrets(document: Document, folder: string, files: Map<string, string>): Document {
-  if (document.cloudInit === undefined) return document
-  const secrets = { ...document.secrets }
-  const lines = variablesIn(document.cloudInit.userData).map(([variable, value]) => {
-    // A secret cannot be empty, and a secret of the Compose file is a reference already.
-    if (value === '' || value.startsWith('${secret.')) return `${variable}=${value}\n`
-    const name = freeName(variable, Object.keys(secrets))
-    const file = `${folder}/${document.name}.${name}`
-    secrets[name] = { file }
-    files.set(file, value)
-    return `${variable}=\${secret.${name}}\n`
-  })
-  const hasSecrets = Object.keys(secrets).length > 0
-  return { ...document, cloudInit: { userData: lines.join('') }, ...(hasSecrets && { secrets }) }
-}
-
-/** Returns a name for the secret of a variable. It is in lower case, because some file systems ignore the case. */
-function freeName(variable: string, taken: readonly string[]): string {
-  const word = variable.toLowerCase().replaceAll(/\W/g, '-').slice(0, NAME_MAX)
-  const wanted = /^[a-z]/.test(word) ? word : `v${word}`
-  let name = wanted
-  for (let number = 2; taken.includes(name); number++) name = `${wanted}-${number}`
-  return name
 }

@@ -17,7 +17,6 @@ import { hideSecretFiles, secretKeysIn } from '../../../node/cli/config-secrets.
 import { silentLog } from '../../../node/base/log.ts'
 import { makePrivate } from '../../../node/cli/private-output.ts'
 import { runCli } from '../../../node/cli/program.ts'
-import { fillSecrets } from '../../../node/vm/secret-filling.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { writeForOwner } from '../../../storage/files/system/durable.ts'
 import { fakeIo, served, type } from './support.ts'
@@ -106,7 +105,7 @@ configs:
   app: { content: 'password: sesame4' }
 `
 
-test('the import of a Compose file prints no password, and its secrets give each one back', async (t) => {
+test('the import of a Compose file prints no password, and names a private file that has them', async (t) => {
   readableByAll('compose.yaml', COMPOSE)
   readableByAll('.env', 'LICENCE=sesame5')
   readableByAll('web.env', 'PLAIN=sesame6\nEMPTY=')
@@ -117,18 +116,15 @@ test('the import of a Compose file prints no password, and its secrets give each
     return io.stdout
   }
   t.regex(await imported(), /TLS_KEY is left out/)
-  const { cloudInit, container, secrets } = JSON.parse(await imported('-o', 'json')).item.documents[0] as {
-    cloudInit: { userData: string }
+  const { container, userDataFile } = JSON.parse(await imported('-o', 'json')).item.documents[0] as {
     container: { env: object }
-    secrets: Record<string, { file: string }>
+    userDataFile: string
   }
   t.deepEqual(container.env, { LOG: 'info' })
-  for (const { file } of Object.values(secrets)) t.is(modeOf(file), 0o600)
+  t.is(modeOf(userDataFile), 0o600)
   t.is(readFileSync(join(folder, 'blog.secrets/.gitignore'), 'utf8'), '*\n')
-  const values = new Map(
-    Object.entries(secrets).map(([name, { file }]) => [name, readFileSync(file, 'utf8')]),
+  t.is(
+    readFileSync(userDataFile, 'utf8'),
+    'PLAIN=sesame6\nEMPTY=\nDB_PASSWORD=sesame1\nURL_PASSWORD=sesame3\nLICENCE=sesame5\nFROM_SHELL=sesame7\n',
   )
-  t.deepEqual(fillSecrets(cloudInit.userData, values), {
-    text: 'PLAIN=sesame6\nEMPTY=\nDB_PASSWORD=sesame1\nURL_PASSWORD=sesame3\nLICENCE=sesame5\nFROM_SHELL=sesame7\n',
-  })
 })
