@@ -72,7 +72,8 @@ const IDLE_PEER: Uses = {
     'the leases of guests must not wait for a module',
   'node/features/early-starts/begin.ts': 'any VM of the host may have to start early',
   'node/features/images/{mesh-references.ts,store}': 'serves chunks, and keeps images from being pruned',
-  'node/features/volumes/{host-volumes,shelf}.ts': 'any host may be handed the volumes of one that drains',
+  'node/features/volumes/{host-volumes,salvage-marks,shelf}.ts':
+    'any host may be handed the volumes of one that drains',
   'node/features/older-peers': 'a host of an older release may report at any time',
   'node/features/vms/{device-release,disk-labelling,work-completion}.ts': 'loops of every host',
   'node/features/volumes/views.ts': 'any answer may need the hint of a volume',
