@@ -100,6 +100,14 @@ test.serial('lists show the own scope, also of other sites', (t) => {
   for (const method of reads) t.notRegex(JSON.stringify(ask(RETAIL, method)), /\b(web|office)\b/, method)
 })
 
+test.serial('a bare name in a deletion means the site of the role, or else that of the peer', (t) => {
+  const deletes = (rights: Rights, name: string): string => codeOf(ask(rights, 'vm.delete.plan', { name }))
+  t.is(deletes(RETAIL, 'till'), 'NOT_FOUND')
+  t.is(deletes(RETAIL, 'bb/till'), 'ok')
+  t.is(deletes(SHOP, 'till'), 'ok')
+  t.is(deletes(SHOP, must(ask(SHOP, 'vm.show', { name: 'till' })).vm.id.slice(-6)), 'PARTIAL_ID')
+})
+
 test.serial('a role allows what is in its scope, and nothing else', (t) => {
   const backups = [{ to: '/srv/backups', via: 'aa/aa-1', every: '1d' }]
   const set = (changes: object): object => ({ name: 'till', changes, dryRun: true })

@@ -70,7 +70,7 @@ test('it replaces the generation of a group whose only voter was removed', (t) =
   const before = generation('bb-1')
   const host = mesh.host('bb-1')
   const backup = host.backup()
-  const params = { name: 'aa-1', force: true, dryRun: false }
+  const params = { name: 'aa/aa-1', force: true, dryRun: false }
   t.deepEqual(mesh.value<{ leaderless: string[] }>('bb-1', 'peer.remove', params).leaderless, ['mesh'])
   mesh.run(20_000)
   host.cutPower()

@@ -42,9 +42,9 @@ for (const [to, typedAt] of [
       return { ...each, id, name, boots: earlier + each.boots, job: waitingMove(mesh, name, to) }
     })
     for (const { during, job, name, state } of moves) {
-      const answers = during.map((verb) => mesh.value(typedAt, `vm.${verb}`, paramsOf(verb, name)))
+      const answers = during.map((verb) => mesh.value(typedAt, `vm.${verb}`, paramsOf(verb, `aa/${name}`)))
       t.like(answers.at(-1), { state, job, host: 'aa-1' })
-      t.like(mesh.answer(typedAt, 'vm.delete', { name }), { failure: { code: 'BUSY' } })
+      t.like(mesh.answer(typedAt, 'vm.delete', { name: `aa/${name}` }), { failure: { code: 'BUSY' } })
     }
     mesh.host('aa-1').kill()
     mesh.host('aa-1').start()

@@ -2,7 +2,9 @@ import test from 'ava'
 import { askOlder } from '../../../../node/features/older-peers/command-requests.ts'
 import type { ControlClient } from '../../../../node/endpoints/control/client.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
-import { failed } from '../../../../protocols/outcome.ts'
+import { failed, ok } from '../../../../protocols/outcome.ts'
+import { runCli } from '../../../../node/cli/program.ts'
+import { fakeIo, siteView, vmView } from '../../cli/support.ts'
 
 const unknownKey: Failure = { code: 'USAGE', why: 'image.import: unrecognized key: "replace"' }
 
@@ -43,4 +45,18 @@ test('an option or command that an older peer does not know is reported as such'
   )
   for (const why of ['image.import: path: is invalid', 'vm.create: spec: unknown'])
     t.is(await askOlder(client, request, { code: 'USAGE', why }), undefined)
+})
+
+test('an older peer, which would guess, gets no deletion of the bare name of another site', async (t) => {
+  const answers: Record<string, unknown> = {
+    'vm.show': { vm: { ...vmView, site: 'hill' } },
+    'site.list': [siteView],
+  }
+  const sent: string[] = []
+  const older: ControlClient = {
+    ...client,
+    ask: (method) => (sent.push(method), Promise.resolve(ok({ value: answers[method], asOf: '' }))),
+  }
+  t.is(await runCli(['vm', 'delete', 'web', '--yes'], { ...fakeIo(), connect: () => ok(older) }), 8)
+  t.deepEqual(sent, ['vm.show', 'site.list'])
 })

@@ -45,11 +45,11 @@ test('snapshots follow a VM with their tree, and its kept copies become points t
   mesh.run(13_000)
   t.deepEqual(mesh.host('aa-1').disks.keptCopies(), [])
   t.is(moves().length, 2)
-  mesh.value('bb-1', 'image.kept.delete', { name: 'web', force: true, dryRun: false })
+  mesh.value('bb-1', 'image.kept.delete', { name: 'aa/web', force: true, dryRun: false })
   mesh.run(2_000)
   t.deepEqual(moves(), [[point, 'aa-1']])
   const late = mesh.count(id)
-  mesh.done('bb-2', 'vm.restore', { name: 'web', point })
+  mesh.done('bb-2', 'vm.restore', { name: 'aa/web', point })
   t.true(mesh.count(id) >= left && mesh.count(id) < (left + late) / 2)
 })
 
