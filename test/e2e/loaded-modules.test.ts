@@ -18,6 +18,7 @@ const VM_LIST: Uses = {
   'node/{vm,endpoints/status/page,base/events/plain-text.ts,rpc/budget-text.ts,drivers/network/rule-text.ts}':
     'flags of a spec, and the texts of columns',
   'node/cli/credentials/key-file.ts': 'the rows of backup',
+  'node/rpc/exact-names.ts': 'the rows of commands that destroy something',
   'node/features/older-peers/{command-requests,received,sentences}.ts': 'the peer may run an older release',
   protocols: 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
