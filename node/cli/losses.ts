@@ -138,5 +138,5 @@ async function lossesOfPoints(session: Session, { vm }: Shown, keep: string): Pr
 async function ruleOfOlder({ protect = {}, spec }: Shown, changes: Changes): Promise<Protection> {
   if (changes.protect === undefined) return protect
   const { merge } = await import('../vm/changed-spec.ts')
-  return (merge(spec.protect ?? {}, changes.protect) ?? {}) as Protection
+  return merge(spec.protect ?? {}, changes.protect) ?? {}
 }

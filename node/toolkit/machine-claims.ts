@@ -50,11 +50,11 @@ export function* claimMachine(context: Context, job: Job, vm: Subject): Routine 
 }
 
 /** Runs `start` in the machine's turn, for a command that has no job. It fails like `claimMachine`. */
-export function* withMachine<T>(context: Context, vm: Subject, start: Routine<T>): Routine<T> {
+export function* withMachine<T>(context: Context, vm: Subject, start: () => Routine<T>): Routine<T> {
   const command = {}
   try {
     yield* claim(context, command, vm)
-    return yield* start
+    return yield* start()
   } finally {
     withdraw(context, command, vm.id)
   }

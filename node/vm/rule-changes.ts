@@ -174,5 +174,6 @@ const isTargets = (value: unknown): value is string[] =>
 function isMalformed(rule: Protection): boolean {
   if (!isTargets(rule.replicas ?? []) || !Array.isArray(rule.backups ?? [])) return true
   const kept = ruleFrom(partsOf(rule, NONE_NEAR))
-  return Object.entries(rule).some(([key, value]) => !(key in kept) && String(value) !== '')
+  const isEmpty = (value: unknown): boolean => value === '' || (Array.isArray(value) && value.length === 0)
+  return Object.entries(rule).some(([key, value]) => !(key in kept) && !isEmpty(value))
 }

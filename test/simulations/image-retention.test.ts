@@ -62,8 +62,14 @@ test('an operator deletes a kept copy by the name of its VM, and the only copy o
   const { disks } = mesh.host('aa-1')
   mesh.until('its disks are set aside', () => disks.keptCopies().length > 0)
   const remove = (terms: object) =>
-    mesh.answer<KeptView>('aa-1', 'image.kept.delete', { name: 'web', dryRun: false, force: false, ...terms })
+    mesh.answer<KeptView>('aa-1', 'image.kept.delete', {
+      name: 'bb/web',
+      dryRun: false,
+      force: false,
+      ...terms,
+    })
   t.like(remove({ name: 'db' }), { failure: { code: 'NOT_FOUND' } })
+  t.like(remove({ name: 'web' }), { failure: { code: 'NOT_FOUND', elsewhere: ['bb/web'] } })
   t.like(remove({ dryRun: true }), { ok: true, value: { vm: id, vmName: 'web', elsewhere: 'bb-1' } })
   t.is(disks.keptCopies().length, 1)
 

@@ -49,8 +49,8 @@ export const VM_POWER = {
     yield* checkBar(context, vm)
     if (force) claim(context, vm)
     yield* waitUntilReleased(context, vm, force)
-    const start = setWanted(context, vm, 'running')
-    return yield* force ? start : withoutTwin(context, vm, start)
+    const start = (): Routine<VmView> => setWanted(context, vm, 'running')
+    return yield* force ? start() : withoutTwin(context, vm, start)
   },
 
   *'vm.stop'(context, call) {
@@ -65,8 +65,9 @@ export const VM_POWER = {
     yield* waitUntilReleased(context, vm)
     yield* checkPoolRoom(context, vm, poolIn(vm))
     const isStopped = wantedNow(context, vm) === 'stopped'
-    const start = isStopped ? setWanted(context, vm, 'running') : restart(context, vm, call.params.kill)
-    return yield* withoutTwin(context, vm, start)
+    return yield* withoutTwin(context, vm, () =>
+      isStopped ? setWanted(context, vm, 'running') : restart(context, vm, call.params.kill),
+    )
   },
 
   /** Resets a guest. A paused guest is also resumed, because it would not boot otherwise. */
@@ -97,13 +98,13 @@ function* checkBar(context: Context, vm: SiteVm): Routine {
  * Runs `start`, unless the VM is off and its twin (the same machine under another VM id, such as a fork) runs or is being
  * started. Other sites are asked only if some site has reported a twin, so that ordinary starts do not wait for them.
  */
-function withoutTwin(context: Context, vm: SiteVm, start: Routine<VmView>): Routine<VmView> {
+function withoutTwin(context: Context, vm: SiteVm, start: () => Routine<VmView>): Routine<VmView> {
   const { id, host, name } = vm
   // A VM that is meant to run may be off, for example after a reboot without `autostart`.
   const isOff =
     wantedNow(context, vm) !== 'running' ||
     (host === context.config.identity.peer && !context.vms.hasGuest(id))
-  return isOff && hasTwin(context, id) ? withMachine(context, { id, name }, start) : start
+  return isOff && hasTwin(context, id) ? withMachine(context, { id, name }, start) : start()
 }
 
 function* restart(context: Context, vm: SiteVm, kill: boolean): Routine<VmView> {

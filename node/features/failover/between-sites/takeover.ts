@@ -88,8 +88,11 @@ export const SITE_TAKEOVERS: Loop<Context> = {
     const silent = armedHere(context, site).filter((each) => isSilent(context, each))
     const renewing = armedHere(context, site).filter((each) => !silent.some(({ vm }) => vm === each.vm))
     for (const vm of watch.prepared) if (!silent.some((each) => each.vm === vm)) watch.prepared.delete(vm)
-    const work = [takeSilent(context, site, silent, watch), checkRenewing(context, site, renewing, watch)]
-    yield* parallel(work, (each) => each)
+    const tasks = [
+      () => takeSilent(context, site, silent, watch),
+      () => checkRenewing(context, site, renewing, watch),
+    ]
+    yield* parallel(tasks, (task) => task())
   },
 }
 
