@@ -89,8 +89,15 @@ function* vmsAt(context: Context, site: Site): Routine<Vm[]> {
     if (!page.more || page.vms.length === 0) break
   }
   const { state } = context.agreement.mesh
-  const arrived = movesHome(state).map(({ name, vm: id }) => ({ id, name }))
-  const names = new Map([...arrived, ...listed].map(({ id, name }) => [id, name]))
+  const unlisted = movesHome(state).filter(
+    ({ to, vm }) => to === site.id && !listed.some(({ id }) => id === vm),
+  )
+  // The mesh's log forgets the move of a deleted VM a moment after the site has deleted it.
+  const arrived = yield* parallel(unlisted, function* ({ name, vm: id }) {
+    const { deleted = [] } = yield* askSite(context, site, 'vm.find', { name: id })
+    return deleted.includes(id) ? [] : [{ id, name }]
+  })
+  const names = new Map([...arrived.flat(), ...listed].map(({ id, name }) => [id, name]))
   return [...names]
     .flatMap(([id, name]) => (homeOf(state, id).site === site.id ? { id, name } : []))
     .sort((a, b) => compare(a.name, b.name))
