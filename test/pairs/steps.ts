@@ -40,6 +40,8 @@ export type Step = {
 
 type Change = (before: Picture, now: Picture) => Picture
 
+/** A command that ends a guest or destroys something needs the site, because it may be typed at another one. */
+const fullName = ({ vm }: Picture): string => `${vm.site}/${vm.name}`
 const same: Change = (before) => before
 const isOff = ({ machine }: Picture): boolean => machine === undefined
 const isPinned = ({ spec }: Picture): boolean => spec.policy === 'pinned'
@@ -86,7 +88,7 @@ const oneOf =
 
 const command = (verb: string, ...flags: string[]): Pick<Step, 'name' | 'run'> => ({
   name: ['vm', verb, ...flags].join(' '),
-  run: ({ before, type }) => type('vm', verb, before.vm.name, ...flags),
+  run: ({ before, type }) => type('vm', verb, fullName(before), ...flags),
 })
 
 export const stop: Step = { ...command('stop'), after: off }
@@ -140,7 +142,7 @@ export const set = (flags: readonly string[], changes: Partial<VmSpec>): Step =>
 })
 
 export const protect: Step = {
-  ...command('protect', '--keep', '9d'),
+  ...command('protect', '--keep', '9d', '--yes'),
   after: (before) =>
     withSpec(before, { protect: { ...(before.spec.protect ?? { inherit: true }), keep: '9d' } }),
 }
@@ -151,9 +153,9 @@ const diskChange = (
   change: (disks: SlottedDisk[]) => [flags: string[], slot: number, disk?: SpecDisk],
 ): Step => ({
   name,
-  async run({ before: { spec }, type }) {
-    const ran = await type('vm', 'set', spec.name, ...change(slotted(spec))[0])
-    return ran.code === 0 ? type('vm', 'restart', spec.name) : ran
+  async run({ before, type }) {
+    const ran = await type('vm', 'set', fullName(before), ...change(slotted(before.spec))[0])
+    return ran.code === 0 ? type('vm', 'restart', fullName(before)) : ran
   },
   after(before, now) {
     const own = slotted(before.spec)
@@ -216,7 +218,7 @@ const withNewGeneration: Change = ({ machine, ...before }, now) => {
 /** Follows `snapshot` and `setMemory`, which it undoes. */
 export const restore: Step = {
   name: 'vm snapshot restore',
-  run: ({ before, type }) => type('vm', 'snapshot', 'restore', before.vm.name, 'saved', '--yes'),
+  run: ({ before, type }) => type('vm', 'snapshot', 'restore', fullName(before), 'saved', '--yes'),
   after(before, now) {
     const earlier = { ...withSpec(before, { memoryMiB: before.spec.memoryMiB - 16 }), count: now.count }
     return isOff(before) ? earlier : booted(withNewGeneration(earlier, now), now)
@@ -383,7 +385,7 @@ export const restartPeer = (signal: 'SIGTERM' | 'SIGKILL'): Step => ({
 export const whilePeerIsDown = (verb: 'start' | 'stop'): Step => ({
   name: `vm ${verb} while its peer is down`,
   run: ({ before, type, whileDown }) =>
-    whileDown('SIGKILL', () => type('vm', verb, before.vm.name, '--timeout', '5s')),
+    whileDown('SIGKILL', () => type('vm', verb, fullName(before), '--timeout', '5s')),
   fails: () => true,
   after: same,
   afterFailure: oneOf(same, verb === 'start' ? started : off),

@@ -283,6 +283,7 @@ test("a site's own VM of that name is left alone until it is adopted, and no dat
   shop.order('adopt')
   shop.reports('current', 1)
   t.deepEqual([shop.named().id, shop.system(), specOf(shop.named()).cpus], [id, 'next', 2])
+  shop.ends('stable')
   shop.offer('next', { vm: { disks: [{ image: 'next', replace: true }, { image: 'next' }] } })
   shop.reports('blocked', 2)
   t.regex(shop.show().why, /disk 0 of till is no system disk/)

@@ -64,7 +64,7 @@ test('a new box does not hide that the only host of its site is lost', (t) => {
   t.like(must(ask('vm.list', {}, 'office-1')), [{ stale: true, why: 'shop-1 is unreachable' }])
   cluster.join(newBox, cluster.host('office-1'), () => {})
   pass(60_000)
-  must(ask('peer.remove', { name: 'shop-1', force: true }, 'office-1'))
+  must(ask('peer.remove', { name: 'shop/shop-1', force: true }, 'office-1'))
   pass(20_000)
   t.deepEqual(kinds(), ['lost-group', 'stranded-vm'])
   t.like(must(ask('status', {}, 'office-1')), { vms: 1, vmsRunning: 0 })
