@@ -63,7 +63,7 @@ test.serial('a restore resumes the guest from its memory once', async (t) => {
 test.serial('a guest whose memory cannot be loaded says so, and boots', async (t) => {
   t.timeout(600_000)
   await typed('vm stop web --kill')
-  t.regex(await typed('vm snapshot restore web live'), /resumed at its next start/)
+  t.regex(await typed('vm snapshot restore web live --yes'), /resumed at its next start/)
   // Its disk stands in for memory of an unknown format.
   const path = join(crane.folder, 'machines', web, 'resume.json')
   const { id: image } = await mesh.ask<{ id: string }>(crane, 'image.show', { name: 'guest' })

@@ -106,7 +106,7 @@ export const DISK_STEPS: Steps = {
     async run(world, guest) {
       const last = guest.slots.at(-1) ?? 0
       if (last > 0 && last < SLOTS - 1)
-        return change(world, guest, `--remove-disk ${last}`, (disks) => disks.slice(0, -1))
+        return change(world, guest, `--remove-disk ${last} --yes`, (disks) => disks.slice(0, -1))
       const mib = 2 * world.tier.mergeMiB
       const flags = last > 0 ? '--memory 32MiB' : `--add-disk ${mib}MiB${world.dice.pick(['', ' --now'])}`
       await change(world, guest, flags, (disks) =>

@@ -19,7 +19,7 @@ export async function unprotect(world: World, guest: Guest): Promise<void> {
 
 /** @returns Its standby. */
 export async function protect(world: World, guest: Guest, failover: 'manual' | 'automatic'): Promise<Host> {
-  await busily(world, guest, () => world.type(`vm protect ${guest.id} --rpo 0 --failover ${failover}`))
+  await busily(world, guest, () => world.type(`vm protect ${guest.id} --rpo 0 --failover ${failover} --yes`))
   return untilInSync(world, guest, failover)
 }
 
@@ -175,7 +175,7 @@ export const STANDBY_STEPS: Steps = {
     async run(world, guest) {
       const { harbour, hill } = world
       const sinceMs = await replicate(world, guest, hill)
-      await world.type(`vm protect ${guest.id} --failover site`, guest.host)
+      await world.type(`vm protect ${guest.id} --failover site --yes`, guest.host)
       await perhapsInMerge(world, guest)
       // The writes for a merge may make the replica late, which disarms the VM for a while.
       await untilArmedForSite(guest)
