@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import test from 'ava'
 import { textOf } from '../../node/base/files.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
-import { busyboxImage } from '../lab/container-images.ts'
+import { busyboxImage, systemRoot } from '../lab/container-images.ts'
 import { useOwnGroups } from '../lab/control-groups.ts'
 
 const PORT = 8125
@@ -80,6 +80,22 @@ test.serial('a container that cannot write to a folder keeps those modes for its
   // The name has the mode 04755 in decimal.
   t.is(await godwit('vm exec reader -- stat -c %a /tmp/chmod2541'), '4755')
 })
+
+test.serial(
+  'a system container with a writable folder boots, and cannot copy a program there by an overlay',
+  async (t) => {
+    t.timeout(600_000)
+    await godwit('image import system', `rootfs:${await systemRoot()}`)
+    await godwit('run debian --image system --memory 256MiB --disk-size 256MiB --folder shared:/shared')
+    const inDebian = (line: string) => godwit('vm exec debian -- sh -c', `${line}; true`)
+    await until('systemd', async () => (await inDebian('systemctl is-system-running --wait')) !== '')
+    t.is(await inDebian('systemctl is-system-running --wait; systemctl --failed --no-legend'), 'running')
+    const copy = `mkdir -p /shared/upper /shared/work /run/lower
+    mount -t overlay -o lowerdir=/usr/bin,upperdir=/shared/upper,workdir=/shared/work,userxattr o /run/lower; touch -c /run/lower/su`
+    await inDebian(`${copy}; unshare -Urm sh -c '${copy}'`)
+    t.deepEqual(readdirSync(join(shared(), 'upper')), [])
+  },
+)
 
 test.serial("a container's own packets for 127.0.0.1 do not reach the host's loopback", async (t) => {
   const lan = '10.99.0.1'

@@ -30,6 +30,9 @@ const CAPABILITIES =
 const OF_SYSTEMS =
   'DAC_READ_SEARCH IPC_OWNER NET_ADMIN NET_BROADCAST SYS_ADMIN SYS_BOOT SYS_NICE SYS_PTRACE SYS_RESOURCE SYS_TTY_CONFIG'
 
+/** The capabilities that can mark a program. With SYS_ADMIN, an overlay mount has the kernel copy a setuid program. */
+const MARKING = ['SETFCAP', 'SYS_ADMIN']
+
 const MASKED = ['acpi', 'kcore', 'keys', 'latency_stats', 'sched_debug', 'scsi', 'timer_list'].map(
   (name) => `/proc/${name}`,
 )
@@ -68,7 +71,7 @@ export function runcConfig(
 ): object {
   const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
     .split(' ')
-    .filter((each) => !(refusesSetId && each === 'SETFCAP'))
+    .filter((each) => !(refusesSetId && MARKING.includes(each)))
     .map((each) => `CAP_${each}`)
   // The container's supervisor replaces -1 with the start of the free range of user and group ids that it has reserved.
   const ids = [{ containerID: 0, hostID: -1, size: IDS.size }]
@@ -165,5 +168,7 @@ const kernelMounts = (memoryBytes: number): object[] => [
 const systemMounts = ({ hasV2 }: Groups): object[] => [
   mount('/sys/fs/cgroup', hasV2 ? 'cgroup2' : 'cgroup', PLAIN),
   mount('/run', 'tmpfs', 'nosuid,nodev,mode=755'),
+  // systemd halts if it has to mount this itself, and may not.
+  mount('/run/lock', 'tmpfs', `${PLAIN},mode=1777,size=5m`),
   bindText({ path: '/dev/console', source: 'console' }),
 ]

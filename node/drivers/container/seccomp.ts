@@ -34,7 +34,7 @@ const ALLOWED = {
 }
 
 /** Further system calls for system containers, whose init confines its services with namespaces and mounts. */
-const OF_SYSTEMS = `clone clone3 unshare setns mount umount2 pivot_root open_tree move_mount mount_setattr fsopen fsconfig fsmount fspick
+const OF_SYSTEMS = `setns mount umount2 pivot_root open_tree move_mount mount_setattr fsopen fsconfig fsmount fspick
   sethostname setdomainname reboot vhangup kcmp pidfd_getfd syslog`
 
 /**
@@ -78,8 +78,10 @@ export function seccompOf(isSystem: boolean, refusesSetId: boolean): object {
       ...Object.values(FAMILIES).map((value) =>
         allow('socket socketpair', { index: 0, op: 'SCMP_CMP_EQ', value }),
       ),
-      ...(isSystem
-        ? [allow(OF_SYSTEMS)]
+      ...(isSystem ? [allow(OF_SYSTEMS)] : []),
+      // A user namespace of its own would give a container the right to mount.
+      ...(isSystem && !refusesSetId
+        ? [allow('clone clone3 unshare')]
         : [
             allow('clone unshare', lacksBits(0, [CLONE_NEWUSER])),
             { ...allow('clone unshare', hasBit(0, CLONE_NEWUSER)), ...REFUSAL },
