@@ -604,7 +604,8 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 3,
     say: () =>
       'this machine is no operator of the mesh: it has not logged in, was removed, or its rights have ended',
-    next: () => 'godwit token create --role operator --mesh on a peer, then godwit login here',
+    next: () =>
+      'godwit login, with a token that a peer has made with: godwit token create --role operator --mesh',
   },
   PEER_STRANGE: {
     retry: false,

@@ -63,9 +63,11 @@ export async function openRepository(
   }
   const ifSlow = `${path} has not answered yet`
   const { value: opened } = await session.ask('backup.open', opening, session.timeoutMs, ifSlow)
-  if (opened.isFresh)
+  if (opened.isFresh) {
+    io.keepPrivate?.('err')
     io.err(
       `The backups in ${path} are encrypted with this key:\n\n  ${opened.key}\n\nKeep it outside the mesh and apart from the backups. Without it they cannot be restored.\n`,
     )
+  }
   return opened
 }

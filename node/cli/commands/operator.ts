@@ -156,7 +156,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
 ]
 
 async function operatorToken(session: Session): Promise<string> {
-  const next = 'godwit token create --role operator --mesh, on a peer of the mesh'
+  const next = 'on a peer of the mesh: godwit token create --role operator --mesh'
   // Whitespace is removed, because a terminal or a mail may have wrapped the token.
   const token = (await readToken(session, { what: 'token', next, isWhole: () => true })).replaceAll(
     /\s+/g,
@@ -174,6 +174,6 @@ function withOperatorAdvice(error: unknown): never {
   if (envelope.code !== 'TOKEN_REFUSED') throw error
   throw new Refused({
     ...envelope,
-    next: 'godwit token create --role operator --mesh, on a peer of the mesh',
+    next: 'on a peer of the mesh: godwit token create --role operator --mesh',
   })
 }

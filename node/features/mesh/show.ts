@@ -39,6 +39,7 @@ import { showMetering } from './metering.ts'
 import { isUnaccepted } from './signers.ts'
 import { type Limits, limitsOfNewSite } from '../../state/site-rights.ts'
 import { WAYS_BACK } from '../../../protocols/features.ts'
+import { ALL_RIGHTS } from '../../state/rights.ts'
 import { exceedsSponsor } from '../../state/operator-tokens.ts'
 import { expiryText } from './viewer-tokens.ts'
 import type { Context, Handlers } from './context.ts'
@@ -424,7 +425,8 @@ export function showTokens(context: Context): TokenView[] {
     role: token.operator === true ? 'operator' : 'peer',
     name: '',
     site: token.rights?.site ?? token.siteName,
-    ...(token.rights && { rights: token.rights }),
+    // The log stores no rights for an admin of the whole mesh.
+    ...(token.operator === true && { rights: token.rights ?? ALL_RIGHTS }),
     ...(token.limited !== undefined && { limited: token.limited }),
     expiresAt: new Date(token.expiresMs).toISOString(),
     state: stateOf(token),

@@ -28,10 +28,11 @@ import {
   typedName,
 } from './row.ts'
 
+const NAME_RULE = 'a name is a-z, 0-9 and -, not at its ends'
 const plainName = z
   .string()
   .max(NAME_LENGTH_MAX)
-  .regex(/^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/, 'a name is a-z, 0-9 and -, not at its ends')
+  .regex(/^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/, NAME_RULE)
 
 export const MESH = {
   status: {
@@ -168,7 +169,11 @@ export const MESH = {
 
   'token.create': {
     params: z.strictObject({
-      site: z.string().max(63).default(''),
+      site: z
+        .string()
+        .max(63)
+        .refine((site) => site === '' || plainName.safeParse(site).success, NAME_RULE)
+        .default(''),
       limited: z
         .boolean()
         .optional()

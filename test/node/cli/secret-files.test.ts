@@ -19,7 +19,7 @@ import { makePrivate } from '../../../node/cli/private-output.ts'
 import { runCli } from '../../../node/cli/program.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { writeForOwner } from '../../../storage/files/system/durable.ts'
-import { fakeIo, served, type } from './support.ts'
+import { fakeIo, refusing, served, type } from './support.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'godwit-secrets-'))
 const peer = await served()
@@ -56,6 +56,18 @@ for (const line of [
     closeSync(descriptor)
     t.deepEqual([...new Set(modes)], [0o600], stderr)
   })
+
+test('a new backup key makes the file of the messages private before it is printed', async (t) => {
+  const backing = await served({
+    'backup.open': { place: '/nas', via: 'crane', key: 'godwit-key-SECRET', isFresh: true },
+    'backup.list': refusing({ code: 'USAGE', why: 'the test ends here' }),
+  })
+  t.teardown(() => backing.end())
+  const seen: string[] = []
+  const io = fakeIo({ keepPrivate: (stream) => void seen.push(stream), err: (text) => void seen.push(text) })
+  await type(backing, ['backup', 'list', '/nas'], io)
+  t.is(seen[seen.findIndex((text) => text.includes('godwit-key-SECRET')) - 1], 'err')
+})
 
 test('an export is private, also in place of a file that all could read', async (t) => {
   const path = readableByAll('disk.raw')

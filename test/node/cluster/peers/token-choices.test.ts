@@ -18,6 +18,11 @@ test.serial('a token for a new site needs a choice, unless the mesh limits all n
   t.like(create({ site: 'hill' }), { value: { founds: 'limited' } })
 })
 
+test.serial('a site that cannot have its name is refused before a token is made', (t) => {
+  for (const site of ['Hill', 'shop_1', 'my shop'])
+    t.false(OPERATIONS['token.create'].params.safeParse({ site, limited: true }).success, site)
+})
+
 test.serial('a token for an operator needs its rights', (t) => {
   t.like(mesh.answer('aa-1', 'token.create-operator', { expiryMs: 60_000 }), { failure: { code: 'USAGE' } })
 })
