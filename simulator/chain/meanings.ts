@@ -143,7 +143,7 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
   'vm stop': ({ rest }) => ({ about: rest, sets: { wanted: 'stopped' } }),
   'vm pause': ({ rest }) => ({ about: rest }),
   'vm set': changed,
-  'vm protect': changed,
+  'vm protect': (args) => ({ ...changed(args), about: args.rest }),
   'vm seal': (args) => ({ about: first(args), touches: /^cloudInit/ }),
   'vm rename': (args) => ({ about: first(args), sets: { name: args.rest[1] ?? '' } }),
   'vm move': ({ rest }) => ({ about: rest, touches: /^host/ }),
