@@ -86,7 +86,8 @@ function departureOf(mesh: MeshState, leaving: Leaving): Departure {
 
 /**
  * Chooses the site for which the VM's replica targets count as written. That stays an earlier site while the VM is on
- * its way from there and back, unless an operator has named new targets meanwhile.
+ * its way from there and back, unless an operator has named new targets meanwhile. The replicas of a site's rule go
+ * along with a VM, because the destination may have no rule, and a move must not end them.
  */
 function anchorOf(
   mesh: MeshState,
@@ -95,17 +96,17 @@ function anchorOf(
 ): Anchor | undefined {
   const own = ruleForReplicas(specOf(before).protect)
   const replicas = own?.replicas ?? []
+  const rule = own ? { replicas } : byDefault
   const old = mesh.formerHomes?.[vm]?.anchor
   if (old !== undefined && old.site !== from && old.site in mesh.sites) {
     const isUnchanged = own ? replicas.every((each) => old.rule.replicas.includes(each)) : old.isDefault
-    if (isUnchanged && (isAbsent || old.site === to || hasReplicaAt(mesh, old, from))) return old
+    const isOnItsWay = isAbsent || old.site === to || hasReplicaAt(mesh, old, from)
+    if (isUnchanged && (isOnItsWay || rule === undefined)) return old
   }
-  const rule = own ? { replicas } : byDefault
   if (rule === undefined || rule.replicas.length === 0) return undefined
-  const anchor = { site: from, ...(host && { host }), rule, isDefault: !own, wasLost: by === 'recovery' }
-  if (own) return anchor
-  // A site's rule stays behind when a VM goes home, or is moved to a site that had no replica of it.
-  return !isReturn && (by !== 'move' || hasReplicaAt(mesh, anchor, to)) ? anchor : undefined
+  // A site's rule stays behind when a VM goes home, where it has the rule that it had before it left.
+  if (!own && isReturn) return undefined
+  return { site: from, ...(host && { host }), rule, isDefault: !own, wasLost: by === 'recovery' }
 }
 
 function absenceOf({ after, before, from, host, vm }: Leaving): Absence {

@@ -114,6 +114,19 @@ test('every kind of target turns round after a move, and is as at first after th
   t.deepEqual(mesh.holders(ids[1] ?? ''), ['bb-1'])
 })
 
+test("a VM keeps the replicas of its site's rule at sites without a rule, until they are turned off", async (t) => {
+  const mesh = new Sites([1, 1, 1, 1])
+  await mesh.type('site protect --replica bb --rpo 15s', 'aa-1')
+  const id = mesh.add('web', {})
+  for (const host of ['cc-1', 'dd-1']) {
+    await mesh.type(`vm move ${id} --to ${host}`)
+    t.deepEqual(mesh.holders(id), ['bb-1'], host)
+  }
+  await mesh.type('vm protect web --no-replicas --yes', 'dd-1')
+  await mesh.type(`vm move ${id} --to cc-1`)
+  t.deepEqual(mesh.holders(id), [])
+})
+
 test('inside a site the former host gets the replica', async (t) => {
   const mesh = new Sites([3, 1])
   const id = mesh.add('web', to('aa-2'), 'aa-3')
