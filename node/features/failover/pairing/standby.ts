@@ -156,7 +156,8 @@ export class Standby {
     const isAgreed = pair?.n === n && pair.standby === self && pair.copy === copy && pair.state === 'behind'
     if (record === undefined || !isAgreed || compareEpochs(pair.epoch, epoch) !== 0)
       refuse({ code: 'STALE', what: `the pair of ${vm}`, expected: `${n}`, found: `${pair?.n}` })
-    if (!this.#ports.isReady() || this.#work.isRunning(vm)) refuse(busy(record))
+    // The host may not know yet that its VM is gone. A new copy would be removed, or kept beside the last one, at once.
+    if (!this.#ports.isReady() || this.#work.isRunning(vm) || this.#ports.isGone(vm)) refuse(busy(record))
     return record
   }
 
