@@ -18,7 +18,7 @@ import type { Grant, HolderPromise } from '../../../../storage/records.ts'
 import { type Routine, waitFor } from '../../../base/routine.ts'
 import { presentToSite, reportOf } from '../../../reconcile/host-report.ts'
 import { homeOf } from '../../../state/mesh.ts'
-import { generationOf } from '../../../state/recovery.ts'
+import { generationOf, silentIn } from '../../../state/recovery.ts'
 import { deletedUnder } from '../../../state/site.ts'
 import { catchUpWithBoth, outcomeOf, type Dependencies } from './outcome.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
@@ -138,12 +138,16 @@ export class Departures {
    * Returns whether a VM of this host is missing from all Raft logs, so that it belongs neither to this site nor to any
    * other site.
    */
-  #isUnknown({ vm, epoch }: Grant): boolean {
+  #isUnknown({ vm, epoch, generation }: Grant): boolean {
     const { agreement, whyUnconfirmed, vms } = this.#deps
     const { appliedIndex, state } = agreement.site
     if (appliedIndex === 0 || state.vms[vm] !== undefined || deletedUnder(state, vm) !== undefined)
       return false
     const m = vms.promisedTo(vm)
+    // If this very log has dropped the VM, it has left from another host, after a takeover. A recovered log of the mesh
+    // may lack that move until every host has reported to it.
+    const isDropped = m === undefined && generation === agreement.site.generation
+    if (isDropped && silentIn(agreement.mesh.state).length > 0) return false
     const isTaken = m !== undefined && outcomeOf(this.#deps, vm, m) === 'taken'
     const home = homeOf(agreement.mesh.state, vm)
     return !isTaken && compareHomes(home.epoch, epoch) <= 0 && whyUnconfirmed(vm) === undefined
