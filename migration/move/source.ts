@@ -208,6 +208,8 @@ export type Source = Costs &
      * makes offers only in that generation.
      */
     promisedIn?: number | undefined
+    /** Whether the move was given up before its intent was known to be committed, and so before any offer. */
+    isUnbegun?: boolean
   }
 
 export type SourceEvent =
@@ -794,6 +796,7 @@ function giveUp(source: Source, failure: Failure): SourceEffect[] {
   if (!canCancel(source)) return []
   source.failure = failure
   if (source.phase === 'reserving') return settle(source, 'cancelled', 'nothing was agreed on yet')
+  source.isUnbegun = source.phase === 'intending'
   return [...recall(source), ...enter(source, 'cancelling')]
 }
 
@@ -808,7 +811,8 @@ const canCancel = ({ phase }: Source): boolean =>
 
 function settle(source: Source, outcome: 'taken' | 'cancelled', why: string): SourceEffect[] {
   if (hasEnded(source) || source.phase === 'taken') return []
-  if (outcome === 'cancelled') {
+  // The log answers `taken` whenever the VM has a newer home. For a VM that was never offered, another move has done that.
+  if (outcome === 'cancelled' || source.isUnbegun === true) {
     source.why = why
     source.phase = 'cancelled'
     endPause(source.downtime, source.nowMs)

@@ -278,6 +278,13 @@ test('an offer carries the captured disks', (t) => {
   t.is(source.phase, 'offering')
 })
 
+test('a move that was given up before its intent does not count a later move as its own', (t) => {
+  const source: Source = { ...startSource(terms), phase: 'intending' }
+  stepSource(source, { kind: 'abort', failure })
+  stepSource(source, taken)
+  t.like(source, { phase: 'cancelled', failure })
+})
+
 test('continues after a restart from the promise', (t) => {
   t.is(startSource(terms, { images: undefined }).phase, 'seeding')
   t.is(startSource(terms, { images }).phase, 'offering')
