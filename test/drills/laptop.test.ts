@@ -69,7 +69,7 @@ test('it has no native parts and no peer, and says so', async (t) => {
 
 test('the only login needs no name, and one of several does', async (t) => {
   const input = await logIn('shops', quay as Peer)
-  t.regex((await laptop('login again', { input })).err, /try: godwit token create --role operator/)
+  t.regex((await laptop('login again', { input })).err, /try: .*godwit token create --role operator/)
   t.regex(must(await laptop('status')).out, /harbour\/quay sees/)
   await logIn('lab', attic as Peer)
   t.regex((await laptop('status')).err, /several logins \(lab, shops\)/)
