@@ -147,7 +147,8 @@ export class World {
     const isOver = async (): Promise<boolean> => {
       ran = await this.attempt(line, at)
       const code = ran.error?.code ?? ''
-      if (ran.code === 0 || !(PASSING.has(code) || isTooSlowToGreet(ran, at))) return true
+      if (ran.code === 0 || !(PASSING.has(code) || isNotHeardYet(ran) || isTooSlowToGreet(ran, at)))
+        return true
       this.tally.refusals.add(`${line.split(' ', 2).join(' ')} (${code})`)
       await sleep(RETRY_MS)
       return false
@@ -218,6 +219,10 @@ export class World {
     return this.dice.pick(this.harbour.filter(({ isUp }) => isUp))
   }
 }
+
+/** Whether a peer does not know if a VM exists, as in the moments before its replaced data folder has the site's log again. */
+const isNotHeardYet = ({ error }: Ran): boolean =>
+  error?.code === 'NOT_FOUND' && error.message.includes('not heard from')
 
 /** Whether a command has sent nothing, because a peer that still runs has not answered its greeting in time. */
 const isTooSlowToGreet = ({ error }: Ran, { peer }: Host): boolean =>
