@@ -45,7 +45,7 @@ test('a VM is taken over in its site, and forked at another one', async (t) => {
     until('status to name the command', async () => command.test((await run(at, 'status')).out), 120_000)
 
   t.is((await run(crane, 'vm protect web --replica hil')).code, 8)
-  t.regex(await typed(mast, 'vm protect web --replica hill --rpo 15s'), /hill\nrpo: +15s/)
+  t.regex(await typed(mast, 'vm protect harbour/web --replica hill --rpo 15s'), /hill\nrpo: +15s/)
   const least = await safeCount(heron)
   t.regex(await typed(heron, 'vm list'), /SAFE[^]*\ds ago/)
   await cutPower(heron)
