@@ -127,7 +127,7 @@ longSerial("a service's port spreads over its VMs, and closed ways are closed", 
   const get = String.raw`bash -c 'exec 3<>/dev/tcp/${QUAY}/8080; printf "GET / HTTP/1.0\r\n\r\n" >&3; tail -1 <&3'`
   const answers = async (): Promise<string[]> => [await sh(NEIGHBOUR, get), await sh(NEIGHBOUR, get)].sort()
   t.deepEqual(await answers(), ['db', 'web'])
-  await type(t, 'vm stop web --kill')
+  await type(t, 'vm stop town/web --kill')
   await type(t, 'network check db web', 4, /does not run/)
   t.deepEqual(await answers(), ['db', 'db'])
   for (const line of [

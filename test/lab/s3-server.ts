@@ -3,6 +3,7 @@ import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
+import { online } from '../guest/online.ts'
 
 export type S3Server = {
   readonly login: { endpoint: string; accessKeyId: string; secretAccessKey: string }
@@ -10,7 +11,9 @@ export type S3Server = {
 }
 
 export async function startS3(folder: string, bucket: string): Promise<S3Server> {
-  const program = execFileSync(join(import.meta.dirname, 'rclone.sh'), { encoding: 'utf8' }).trim()
+  const program = execFileSync(...online(join(import.meta.dirname, 'rclone.sh'), []), {
+    encoding: 'utf8',
+  }).trim()
   const accessKeyId = 'AKIDOFTHETEST'
   const secretAccessKey = 'secret-of-the-test'
   mkdirSync(join(folder, bucket), { recursive: true })
