@@ -109,7 +109,7 @@ test.serial(
     }
     closed = undefined
     const [oldest] = await listed(heron, bucket)
-    t.is((await result(heron, `backup prune ${bucket} web --point ${oldest?.id} --yes`))['left'], '1')
+    t.is((await result(heron, `backup prune ${bucket} harbour/web --point ${oldest?.id} --yes`))['left'], '1')
 
     // In place.
     await counted(crane, id, most + 20)

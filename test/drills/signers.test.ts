@@ -48,7 +48,7 @@ test.after.always(() => sites.close())
 
 test.serial('a guest is entered with a key of each kind, or from its own site', async (t) => {
   t.timeout(SLOW_MS)
-  const line = 'vm exec web echo in'
+  const line = 'vm exec harbour/web echo in'
   const refused = await type('tower', line)
   t.is(refused.code, 3)
   t.regex(refused.err, /site harbour names signers.*--sign-with/s)
@@ -78,10 +78,10 @@ test.serial('a laptop signs too', async (t) => {
     sites.mesh.godwit(local, `--peer ${sites.lab.address('harbour', 'quay')}:${port} ${line}`.split(' '), {
       env: { GODWIT_OPERATOR_FILE: file('operator.json') },
     })
-  t.is(must(await type('laptop', '--peer tower vm exec web echo in', 'own')).out, 'in\n')
+  t.is(must(await type('laptop', '--peer tower vm exec harbour/web echo in', 'own')).out, 'in\n')
   await until('its port for operators', async () => (await atQuay('vm list')).code === 0)
-  t.is((await atQuay('vm exec web echo in')).code, 3)
-  t.is(must(await atQuay(`vm exec --sign-with ${file('own')} web echo in`)).out, 'in\n')
+  t.is((await atQuay('vm exec harbour/web echo in')).code, 3)
+  t.is(must(await atQuay(`vm exec --sign-with ${file('own')} harbour/web echo in`)).out, 'in\n')
 })
 
 test.serial('VMs move out and in, alone and together', async (t) => {

@@ -159,9 +159,12 @@ export class Sites {
     return id
   }
 
-  /** Runs a shell line in a guest, by `vm exec` on a host. */
-  inGuest(vm: string, line: string, host = this.mesh.peers[0]?.name ?? ''): Promise<Ran> {
-    return this.mesh.godwit(this.peer(host), ['vm', 'exec', vm, '--', 'sh', '-c', line])
+  /** Runs a shell line in a guest at any site, by `vm exec` on a host. That command takes a bare name only for its own site. */
+  async inGuest(vm: string, line: string, host = this.mesh.peers[0]?.name ?? ''): Promise<Ran> {
+    const listed = await this.mesh.try<{ id: string; name: string }[]>(this.peer(host), 'vm.list')
+    const [only, other] = listed.ok ? listed.value.filter(({ name }) => name === vm) : []
+    const named = only !== undefined && other === undefined ? only.id : vm
+    return this.mesh.godwit(this.peer(host), ['vm', 'exec', named, '--', 'sh', '-c', line])
   }
 
   /** The address that a guest has got for its first card. */
