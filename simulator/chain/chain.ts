@@ -139,6 +139,8 @@ export class Chain {
     if (!shops.up().includes(host) || [...this.#faults.values()].flat().some((each) => struck.includes(each)))
       return () => {}
     this.#look()
+    // The host may have just received points from another one, and cannot be asked once it is struck.
+    this.#points.look()
     const step = { atMs: Math.round(shops.world.nowMs), host: host.terms.name, fault: name, forMs }
     this.#note(step)
     if (isFatal(name)) this.#writeOff(host)
