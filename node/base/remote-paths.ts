@@ -1,8 +1,8 @@
 /** Recognises the ways in which other programs name a folder of another machine, which Godwit must not take for a local one. */
 
 const REMOTE_FORMS = [
-  // As for scp, rsync and restic, a colon before the first slash ends a host or a scheme: `nas:backups`, `sftp:…`,
-  // `smb://…`. A time of day in a file's name, as in `log-2026-12-24T08:00`, does not.
+  // A colon before the first slash ends a host or a scheme, as it does for scp, rsync and restic: `nas:backups`,
+  // `sftp:…`, `smb://…`. A time of day in a file's name, as in `log-2026-12-24T08:00`, does not.
   /^(?![^/:]*(?:^|[T_ -])\d\d:\d\d(?!\d))[^/:]+:/,
   // A share of Windows is `//nas/share` or `\\nas\share`, of which a shell leaves `\nasshare`.
   /^(\/\/[^/]|\\)/,

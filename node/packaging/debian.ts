@@ -38,7 +38,7 @@ const DEPENDS = [
   'libc6 (>= 2.28)',
   'libgcc-s1',
   'libstdc++6 (>= 8)',
-  // It keeps guests behind NAT from the host's loopback.
+  // The peer uses nftables to keep guests behind NAT from the host's loopback.
   'nftables',
   // Proxmox's QEMU conflicts with both of Debian's packages, and has their programs.
   'qemu-utils | pve-qemu-kvm',

@@ -1,7 +1,7 @@
 /** The rule for the newest of several copies of a group's log. Every recovery, and all advice about one, goes by it. */
 import { compare, type Position } from '../follow/messages.ts'
 
-/** One peer's copy of a log. `index` is its last entry that is known to be committed. */
+/** A `Copy` describes the log that one peer stores. `index` is its last entry that is known to be committed. */
 type Copy = Position & {
   /** The last entry, committed or not. A recovery keeps most of the entries after `index`. */
   readonly lastIndex?: number | undefined

@@ -176,7 +176,7 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
   'backup prune': ({ rest }) => ({ about: rest.slice(1), destroys: /^backups/ }),
   'vm failover': ({ flag, rest }) => ({
     about: rest.length > 0 ? rest : lastSeenOn(flag('host')),
-    // For a silent site the command is `site recover` for one VM, which orders.ts records once it happens.
+    // The command acts as `site recover` for one VM if its site is silent. orders.ts records that once it happens.
     touches: new RegExp(`^host|${HARDWARE.source}`),
     goesBack: true,
     forces: true,

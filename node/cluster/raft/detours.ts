@@ -15,7 +15,7 @@ import type { Group } from './group.ts'
 
 type Observed = Pick<Group<unknown, never>, 'heardLeader' | 'leader' | 'status'>
 
-/** For how long a peer waits for an election before it suspects its own path. */
+/** A peer waits this long for an election before it suspects its own path. */
 const ELECTION_MS = 3_000
 
 export const isSilence = ({ code }: Failure): boolean => code === 'TIMEOUT' || code === 'PEER_UNREACHABLE'

@@ -22,7 +22,7 @@ export type Card = Nic & {
   readonly mtu: number
   readonly veth?: Veth
   readonly port?: Port
-  /** For a NIC behind NAT, the group id of its slirp4netns (../common/loopback-ruleset.ts). */
+  /** The slirp4netns of a NIC behind NAT runs with this group id (../common/loopback-ruleset.ts). */
   readonly natGroup?: number | undefined
 }
 

@@ -49,7 +49,7 @@ export async function writeWhole<T>(
 export async function writeForOwner<T>(path: string, fill: (file: FileHandle) => Promise<T>): Promise<T> {
   const replaced = await stat(path).catch(() => undefined)
   const fillOwned = async (file: FileHandle): Promise<T> => {
-    // Only root may give a file away. For another user the file stays that user's.
+    // The change of the owner fails unless this process runs as root. The file then belongs to the process's user.
     if (replaced !== undefined) await file.chown(replaced.uid, replaced.gid).catch(() => {})
     return fill(file)
   }

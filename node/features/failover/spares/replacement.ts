@@ -142,7 +142,7 @@ function* replace(context: Context, job: Job, spare: Joined): Routine<{ vms: str
     if (!outcome.ok) faults.push([`${vm}: ${describeFailure(outcome.failure)}`])
     return outcome.ok ? outcome.value : []
   })
-  // Without a log, the operator has agreed to the loss of the VMs that have no replica.
+  // The operator has agreed to the loss of the VMs that have no replica if no copy of the site's log was left.
   if (spare.forks === undefined)
     for (const { name } of yield* findDropped(context, spare))
       faults.push([`${name}: the recovered log lacks it`])
