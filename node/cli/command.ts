@@ -175,6 +175,10 @@ export const LIST_OPTIONS: readonly OptionRow[] = [
 /** Returns the long flag of an option, such as `--lines`. */
 export const longOf = ({ flags }: OptionRow): string => /--\S+/.exec(flags)?.[0] ?? flags
 
+/** Returns the key under which the value of a flag is stored, such as `dryRun` for `dry-run`. */
+export const camel = (flag: string): string =>
+  flag.replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase())
+
 export const YES = { flags: '-y, --yes', summary: 'assume yes; required in scripts' } as const
 
 export const optionsOf = ({

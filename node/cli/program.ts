@@ -4,7 +4,15 @@ import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { CONFIG_KEYS, type Flags } from '../base/config/config-keys.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
-import { aboutOf, type Command, EXIT_CODES, GLOBAL_OPTIONS, type OptionRow, placeholder } from './command.ts'
+import {
+  aboutOf,
+  camel,
+  type Command,
+  EXIT_CODES,
+  GLOBAL_OPTIONS,
+  type OptionRow,
+  placeholder,
+} from './command.ts'
 import type { Io, Values } from './invocation.ts'
 import { COMMANDS, NOUN_ALIASES, NOUNS } from './commands.ts'
 import { envelopeOf, printError, usage } from './failures.ts'
@@ -338,8 +346,6 @@ function sessionOf(io: Io, command: Command, parser: Parser): Session {
   const flags: Flags = Object.fromEntries(named.map((flag) => [flag, values[camel(flag)]]))
   return new Session({ io, words, names, values, flags }, command.timeout ?? TIMEOUT)
 }
-
-const camel = (flag: string): string => flag.replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase())
 
 const takesRest = ({ arguments: rows }: Command): boolean => rows?.at(-1)?.rest === true
 

@@ -15,6 +15,7 @@ import { keysOfNewer, specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import { firstDefined } from '../base/collections.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { driverOf, QEMU, sharesKernel } from '../vm/runtimes.ts'
+import { hasNat } from '../vm/forwards.ts'
 import { foldersOf } from '../vm/container-folders.ts'
 
 type Need = (spec: VmSpec, has: Abilities, mesh: MeshState | undefined) => Words | undefined
@@ -125,7 +126,7 @@ export function whyNoNat({ published }: Host, { isNew, spec }: PlaceRequest): st
   const lack = published?.abilities?.noNatRule
   if (lack === undefined || isNew !== true || spec === undefined) return undefined
   const parsed = specOf({ spec })
-  if (!parsed.nics.some(({ kind }) => kind === 'user')) return undefined
+  if (!hasNat(parsed)) return undefined
   const refusal = `cannot keep a guest behind NAT from its loopback: ${lack.why}`
   if (sharesKernel(parsed)) return refusal
   if (driverOf(parsed) !== QEMU || lack.whyNoPasst === undefined) return undefined

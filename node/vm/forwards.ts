@@ -27,6 +27,9 @@ export function parseForward(text: string): Forward | undefined {
   return { protocol: protocol.toLowerCase() as 'tcp' | 'udp', address, ...ports }
 }
 
+export const hasNat = ({ nics }: { nics: readonly { kind: string }[] }): boolean =>
+  nics.some(({ kind }) => kind === 'user')
+
 export const forwardsOf = (
   cards: readonly { readonly forwards?: readonly string[] | undefined }[],
 ): Forward[] => cards.flatMap(({ forwards = [] }) => forwards.flatMap((text) => parseForward(text) ?? []))

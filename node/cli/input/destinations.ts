@@ -1,7 +1,7 @@
 /** Refuses a destination on another machine in any argument or option whose row says that the command writes there. */
 import { resolve } from 'node:path'
 import { looksRemote, remotePathRefusal } from '../../base/remote-paths.ts'
-import { type Command, longOf } from '../command.ts'
+import { camel, type Command, longOf } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 
@@ -9,13 +9,13 @@ export function checkDestinations(
   session: Session,
   { arguments: words = [], name, options = [] }: Command,
 ): void {
-  // In `vm cp`, `NAME:/PATH` is a path in a guest.
+  // The command `vm cp` is exempt, because its `NAME:/PATH` is a path in a guest.
   if (name === 'vm cp') return
-  const keyOf = (flag: string): string =>
-    flag.slice(2).replaceAll(/-(\w)/g, (_, next: string) => next.toUpperCase())
   const typed = [
     ...words.filter(({ file }) => file === 'written').map((row) => session.words[row.name]),
-    ...options.filter(({ file }) => file === 'written').map((row) => session.values[keyOf(longOf(row))]),
+    ...options
+      .filter(({ file }) => file === 'written')
+      .map((row) => session.values[camel(longOf(row).slice(2))]),
   ]
   for (const path of typed) {
     if (typeof path !== 'string' || !looksRemote(path)) continue

@@ -3,6 +3,7 @@ import { withSitesInCommands } from '../../base/suggested-commands.ts'
 import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'
 import type { Values, Words } from '../invocation.ts'
 import { flagOf } from '../../base/config/config-keys.ts'
+import { shellLine } from '../../vm/shell-words.ts'
 import { withLocalTimes } from '../input/times.ts'
 
 /**
@@ -82,8 +83,5 @@ export function withFullName(failure: ErrorEnvelope, argv: readonly string[]): E
   // The first two words name the command, and a VM may be named like one of them.
   const at = argv.indexOf(name as string, 2)
   if (typeof meant !== 'string' || at < 0) return failure
-  return { ...failure, next: ['godwit', ...argv.with(at, meant).map(quoted)].join(' ') }
+  return { ...failure, next: shellLine('godwit', ...argv.with(at, meant)) }
 }
-
-const quoted = (word: string): string =>
-  /^[\w@%+=:,./~-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`

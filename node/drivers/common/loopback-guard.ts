@@ -15,7 +15,7 @@ import { isIP } from 'node:net'
 import { join } from 'node:path'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { textOf } from '../../base/files.ts'
-import { type Forward, forwardsOf } from '../../vm/forwards.ts'
+import { type Forward, forwardsOf, hasNat } from '../../vm/forwards.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { LoopbackOpen } from '../../vm/vm-marks.ts'
 import { messages } from './keeper.ts'
@@ -54,9 +54,6 @@ type NatGuest = {
   readonly ownPorts: Map<'copy' | 'move', number>
   readonly reported: Set<string>
 }
-
-export const hasNat = ({ nics }: { nics: readonly { kind: string }[] }): boolean =>
-  nics.some(({ kind }) => kind === 'user')
 
 /** Returns the group id by which the table can recognise a guest's NAT, if it has one. */
 const groupOf = (record: MachineRecord): number | undefined =>

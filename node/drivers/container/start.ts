@@ -34,7 +34,7 @@ import {
   revokePermit,
   writeRecord,
 } from '../common/machine-folder.ts'
-import { hasNat, type LoopbackGuard } from '../common/loopback-guard.ts'
+import type { LoopbackGuard } from '../common/loopback-guard.ts'
 import { guestIdOf } from '../common/loopback-means.ts'
 import { poll } from '../common/waits.ts'
 import type { OnProgress, WorkInProgress } from '../common/work.ts'
@@ -52,7 +52,7 @@ import { checkStart } from './start-check.ts'
 import { membersOf } from '../../vm/container-members.ts'
 import { portOf } from '../network/linux/bridge-ports.ts'
 import { emptyingOf } from '../qemu/disks/folder/emptying.ts'
-import { forwardsOf } from '../../vm/forwards.ts'
+import { forwardsOf, hasNat } from '../../vm/forwards.ts'
 import { portInUse } from '../qemu/start-messages.ts'
 import { because } from '../../../protocols/causes.ts'
 
