@@ -25,7 +25,7 @@ import {
   waitsForMesh,
 } from './row.ts'
 import { forAbandoned, forRefusedFailover } from './refusals.ts'
-import { forMoving, forStranded, remedy } from './remedies.ts'
+import { forMoving, forStart, forStranded, remedy } from './remedies.ts'
 import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
 import { advise } from './advice.ts'
 
@@ -100,7 +100,7 @@ function copiesOf({ holder, name, silent }: LostGroup): string {
 }
 
 const forStopped = (vm: VmView, known: Known): Remedy =>
-  advise('stopped', vm.cause, vm, known) ?? { next: vmCommand('start', [vm]), does: 'start it now' }
+  advise('stopped', vm.cause, vm, known) ?? forStart(vm, known, 'start it now')
 
 function forLostGroup({ holder, name, silent }: LostGroup, { peers }: Known): Remedy {
   const group = ['--group', `site/${name}`]

@@ -95,6 +95,16 @@ export function forPassedOn(vm: VmView, known: Known): Remedy | undefined {
   })
 }
 
+/** Advises a start, unless it would be refused because a twin of the VM runs or is about to. */
+export function forStart(vm: VmView, { vms }: Known, does: string): Remedy {
+  const twin = runningTwinOf(vm, vms)
+  if (twin === undefined) return { next: vmCommand('start', [vm]), does }
+  return {
+    next: vmCommand('stop', [vm]),
+    does: `keep it off, because it is one machine with ${placeOf(twin)}; to start it instead, stop that VM first`,
+  }
+}
+
 export function forAwaited(vm: VmView, { vms }: Known, { vm: name }: Cause<'awaits-vm'>): Remedy {
   const awaited = vms.find((each) => each.site === vm.site && each.name === name)
   const twin = awaited?.wanted === 'stopped' ? runningTwinOf(awaited, vms) : undefined

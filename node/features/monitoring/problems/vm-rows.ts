@@ -8,7 +8,7 @@ import { describeIncomplete } from '../../../vm/incomplete.ts'
 import { machineOf } from '../../../vm/twins.ts'
 import { DOCTOR, forHostDisks } from './host-remedies.ts'
 import { lostDiskOf } from './lost-data.ts'
-import { forMissingDisks, remedy } from './remedies.ts'
+import { forMissingDisks, forStart, remedy } from './remedies.ts'
 import {
   type Cases,
   copySince,
@@ -250,7 +250,7 @@ function forFailed(vm: VmView, known: Known): Remedy {
   const found =
     forHostDisks(vm, known) ?? advise('failed', vm.cause, vm, known) ?? advise('failed', refusal, vm, known)
   const does = `try again, once the cause is mended (godwit vm logs ${placeOf(vm)})`
-  return found ?? { next: vmCommand('start', [vm]), does }
+  return found ?? forStart(vm, known, does)
 }
 
 function forSlow(vm: VmView, known: Known): Remedy {

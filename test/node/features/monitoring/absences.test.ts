@@ -30,6 +30,10 @@ test('no advice starts a VM beside its fork', (t) => {
   t.deepEqual(advice({ ...db, hostState: 'removed' }, fork), ['delete db --force'])
   t.deepEqual(advice({ ...db, hostState: 'removed' }, { ...fork, ...off }), ['failover db --force'])
   t.deepEqual(advice({ ...db, state: 'failed', lacksDisks: { hasPoint: true } }, fork), ['delete db --force'])
+  for (const state of ['stopped', 'failed'] as const) {
+    t.deepEqual(advice({ ...db, state }, fork), ['stop db'])
+    t.deepEqual(advice({ ...db, state }, { ...fork, ...off }), ['start db'])
+  }
   const waiting = { ...first, state: 'stopped', cause: { code: 'awaits-vm', vm: 'db' } } as const
   t.deepEqual(advice(waiting, { ...db, ...off }, fork), ['stop fork'])
 })
