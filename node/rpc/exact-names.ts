@@ -18,7 +18,7 @@ export const mayDestroy = (changes: object): boolean =>
 
 /**
  * What the parameter `name` of each such request names. A condition limits the rule to some parameters. Images, recovery
- * points, replicas, kept copies and backups are checked by their handlers, which alone can look them up.
+ * points, replicas, kept copies, backups and jobs are checked by their handlers, which alone can look them up.
  */
 const EXACT: {
   readonly [M in Method]?: readonly [kind: NameKind, applies?: (params: Params<M>) => boolean]
@@ -41,6 +41,10 @@ const EXACT: {
   'site.remove': ['site'],
   'site.limit': ['site'],
 }
+
+/** The verbs of the commands that follow the rule. Advice that has one of them always names the site of another site's VM. */
+export const EXACT_VERBS =
+  / (stop|restart|reset|exec|cp|delete|set|edit|protect|backup|restore|failover|prune|transfer|cancel) /
 
 /** Returns what the request's `name` names, if the rule applies to the request. */
 export function exactKindOf(method: string, params: unknown): NameKind | undefined {

@@ -8,6 +8,7 @@ import type { Failure } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { type SiteOf, withSitesInCommands } from '../base/suggested-commands.ts'
 import type { FoundVm } from '../rpc/call.ts'
+import { EXACT_VERBS } from '../rpc/exact-names.ts'
 import type { JobView } from '../rpc/views.ts'
 import type { Context } from './context.ts'
 import { findPeer, reportedVms } from './lookup.ts'
@@ -30,8 +31,6 @@ const VISITED = new Set([
   'deviceFault',
   'unprotected',
 ])
-/** The suggested commands that may take a bare name only for their own site (node/rpc/exact-names.ts). */
-const EXACT_COMMANDS = / (stop|restart|reset|exec|delete|set|protect|backup|restore|failover|prune|transfer) /
 /** A move that fails with one of these codes has left the VM at its destination. */
 const AFTER_TAKE = new Set(['MOVED_NOT_RUNNING', 'MOVED_WITHOUT_MEMORY', 'CHECK_UNFINISHED'])
 
@@ -51,7 +50,7 @@ export function withHintSites<T>(context: Context, outcome: Outcome<T>, about?: 
       byName ??= Map.groupBy(reportedVms(context), (vm) => vm.name)
       const namesakes = byName.get(name) ?? []
       const isThere = name === subject || namesakes.some((vm) => vm.site === site)
-      const needsSite = EXACT_COMMANDS.test(command) || namesakes.some((vm) => vm.site !== site)
+      const needsSite = EXACT_VERBS.test(command) || namesakes.some((vm) => vm.site !== site)
       return isThere && needsSite ? site : undefined
     }
   const visit = (value: unknown, outer: Subject | undefined, isAdvice: boolean): unknown => {

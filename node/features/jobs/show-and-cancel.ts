@@ -7,10 +7,11 @@ import { type PeerId, short } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { Call } from '../../rpc/call.ts'
+import { whyNotExact } from '../../rpc/exact-names.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { answerWith, passTo } from '../../toolkit/forwarding.ts'
-import { isOfSite, jobsNamed } from '../../toolkit/jobs/names.ts'
+import { isOfSite, jobsNamed, namesJob } from '../../toolkit/jobs/names.ts'
 import { withReason } from '../moves/planned-steps.ts'
 import { showRecordedMove } from '../moves/recorded-moves.ts'
 import type { JobView } from '../../rpc/views.ts'
@@ -25,6 +26,7 @@ import type { Context, Handlers } from './context.ts'
 const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',
   'AMBIGUOUS',
+  'PARTIAL_ID',
   'SIGNATURE_NEEDED',
   'SITE_LIMITED',
   'NOT_PENDING',
@@ -44,14 +46,18 @@ export const ONE_JOB = {
 
   *'job.cancel'(context, call) {
     const { jobs, moves, ports } = context
+    const { force, name } = call.params
+    if (force && call.hops === 0) refuseIf(whyNotOwnVm(context, name))
     const job = yield* atJob(context, call)
+    if (force && name !== job.id && namesJob(name, job.id))
+      refuse({ code: 'PARTIAL_ID', what: 'job', name, meant: job.id })
     if (job.kind === 'queued') return yield* dropQueued(context, job.id, { code: 'CANCELLED', what: 'it' })
     if (job.steps !== undefined && job.state === 'running') {
       yield* cancelPlan(context, job.id)
       return job
     }
     if (yield* cancelSleepJob(context, job.id)) return job
-    if (call.params.force && moves.forceCancel(job.id)) {
+    if (force && moves.forceCancel(job.id)) {
       const text = 'cancelled by force: the operator confirms that its destination never runs again'
       ports.events.record('move-forced', { job: job.id, text })
     } else if (!jobs.cancel(job.id)) refuse(whyNotCancelled(job))
@@ -67,6 +73,13 @@ export const ONE_JOB = {
 function siteMeant(context: Context, typed: string): string | undefined {
   const isShared = reportedVms(context).filter(({ name }) => name === typed).length > 1
   return isShared ? must(findVm(context, typed)).site : splitName(typed).site
+}
+
+/** Refuses the bare name of another site's VM, as every request does that destroys something. */
+function whyNotOwnVm(context: Context, typed: string): Failure | undefined {
+  const vm = findVm(context, typed)
+  const isNamed = vm.ok && vm.value.name === typed
+  return isNamed ? whyNotExact('vm', typed, vm.value, context.config.identity.siteName) : undefined
 }
 
 function whyNotCancelled({ id, peer, phase, recorded, site, state }: JobView): Failure {

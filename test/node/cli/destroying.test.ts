@@ -4,6 +4,7 @@ import { COMMANDS } from '../../../node/cli/commands.ts'
 import { ENDINGS } from '../../../node/cli/output/endings.ts'
 import type { Answer, Method } from '../../../node/rpc/operations.ts'
 import { must } from '../../../protocols/outcome.ts'
+import { ON_REAL_MACHINES } from '../../e2e/destroying-commands.ts'
 import { simulated } from '../../pairs/simulated.ts'
 
 type Stage = Parameters<Parameters<typeof simulated>[0]>[0]
@@ -51,7 +52,7 @@ const DESTROYING: Readonly<Record<string, readonly string[]>> = {
   'fleet delete': ['kiosk'],
   'fleet reset': ['kiosk'],
   'fleet adopt': ['kiosk'],
-  'job cancel': ['near --force'],
+  'job cancel': ['VM --force'],
 }
 
 /** The same for a VM and a host that are lost. */
@@ -61,6 +62,9 @@ const AFTER_A_LOSS: Readonly<Record<string, readonly string[]>> = {
   'site recover': ['hill --to harbour --force'],
 }
 
+/** The same for VMs that have moved away. */
+const AFTER_A_MOVE: Readonly<Record<string, readonly string[]>> = { 'image kept': ['--delete VM'] }
+
 /** The commands that destroy nothing, but take a name as strictly. */
 const ENDING_GUESTS = [
   'vm stop VM',
@@ -69,11 +73,6 @@ const ENDING_GUESTS = [
   'vm reset VM',
   'vm exec VM -- true',
 ]
-
-/** The commands that need files, an editor, a second mesh or a stopped peer. The tests of their subjects type them. */
-const ON_REAL_MACHINES =
-  'recover, peer replace, raft snapshot restore, raft recover, vm transfer, vm edit, image export, image kept, logout, ' +
-  'recovery-key create, recovery-key set, recovery-key revoke, driver check'
 
 /** The commands that change something, and destroy no data, recovery point or protection. */
 const HARMLESS =
@@ -90,7 +89,8 @@ const HARMLESS =
 
 test('every command that changes something is known to destroy something, or not to', (t) => {
   const destroying = COMMANDS.filter(({ destroys }) => destroys !== undefined)
-  const withCases = [...Object.keys({ ...DESTROYING, ...AFTER_A_LOSS }), ...ON_REAL_MACHINES.split(', ')]
+  const cases = { ...DESTROYING, ...AFTER_A_LOSS, ...AFTER_A_MOVE }
+  const withCases = [...Object.keys(cases), ...ON_REAL_MACHINES]
   t.deepEqual(destroying.map(({ name }) => name).toSorted(), withCases.toSorted())
   const others = Object.keys(ENDINGS).filter((name) => !withCases.includes(name))
   t.deepEqual(others.toSorted(), HARMLESS.split(', ').toSorted())
@@ -99,7 +99,7 @@ test('every command that changes something is known to destroy something, or not
       options.some(({ flags }) => flags.includes('--yes')),
       name,
     )
-    const lines = { ...DESTROYING, ...AFTER_A_LOSS }[name]
+    const lines = cases[name]
     if (lines && words.some((word) => word.name === 'vm')) t.regex(lines.join(), /VM/, name)
   }
 })
@@ -252,9 +252,9 @@ test('no such command takes the bare name of another site, or a part of an id', 
     const { id: point } = await ask('point.show', { name: 'near', point: 'saved' })
     const [backup] = (await ask('backup.list', { path: '/nas', name: 'near' })).backups
     const parts = [
-      // Backups are found by no part of a VM's id.
+      // Backups and jobs are found by no part of a VM's id.
       ...named(
-        lines.filter((line) => !line.startsWith('backup')),
+        lines.filter((line) => !/^(backup|job)/.test(line)),
         id.slice(-8),
         peer.slice(-8),
       ),
@@ -262,6 +262,7 @@ test('no such command takes the bare name of another site, or a part of an id', 
       `vm restore near --point ${point.slice(-8)} --yes`,
       `backup restore /nas near --point ${backup?.id.slice(-8)} --plain --yes`,
       `backup prune /nas near --point ${backup?.id.slice(-8)} --plain --yes`,
+      `job cancel ${(await ask('job.list'))[0]?.id.slice(-8)} --force --yes`,
       `image rm ${(await ask('image.show', { name: 'data' })).id.slice(0, 12)} --yes`,
       `network delete ${(await ask('network.list'))[0]?.id.slice(-6)} --yes`,
     ]
@@ -272,6 +273,19 @@ test('no such command takes the bare name of another site, or a part of an id', 
     })
     await run(`vm stop ${(await ask('vm.show', { name: 'far' })).vm.id}`)
     await run('vm delete hill/far --yes')
+  }))
+
+test('the same holds for the disks that a VM has left behind', (t) =>
+  simulated(async (stage) => {
+    const { ask, run } = deskOf(t, stage)
+    await run(`vm create far --host ${AT} --image guest`)
+    await run('vm move far --to hill --yes')
+    await stage.until('the kept copy', async () => (await ask('image.kept')).length === 1)
+    await stage.linger()
+    const lines = linesOf(AFTER_A_MOVE)
+    await refuses(t, stage, named(lines, 'hill/far', ''), 2, NEEDS_YES)
+    await refuses(t, stage, named(lines.map(withYes), 'far', ''), 8, WITH_SITE)
+    t.is((await ask('image.kept')).length, 1)
   }))
 
 test('deletions of one name, at once or in turn, spare its namesake', (t) =>
