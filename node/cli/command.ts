@@ -7,8 +7,9 @@ import type { Session } from './session.ts'
 /**
  * What a path names. `read` and `written`: a file of the machine where the command is typed, also if the peer is at another (named-files.ts).
  * `host`: a file, folder or socket on the host of the peer.
+ * `local-or-guest`: a file of the machine where the command is typed, or a path in a guest, as NAME:/PATH.
  */
-type NamedFile = 'read' | 'written' | 'host'
+type NamedFile = 'read' | 'written' | 'host' | 'local-or-guest'
 
 export type ArgumentRow = {
   readonly name: string

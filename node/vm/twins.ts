@@ -27,6 +27,12 @@ export const createdMsOf = (vm: VmId): number => msOfUlid(vm.slice(TIME_START))
 export const isCreatedAfter = (one: VmId, other: VmId): boolean =>
   one.slice(TIME_START, MACHINE_START) > other.slice(TIME_START, MACHINE_START)
 
+type Named = { readonly id: VmId; readonly name: string }
+
+/** Whether `vm` stands for a VM that its site has lost: it is that VM, a twin of it, or a later VM with its name. */
+export const standsFor = (vm: Named, lost: Named): boolean =>
+  isSameMachine(vm.id, lost.id) || (vm.name === lost.name && isCreatedAfter(vm.id, lost.id))
+
 /** Turns a new id into that of a twin of `original`, which is a VM with the same machine identity. */
 export const twinId = (fresh: VmId, original: VmId): VmId =>
   fresh.slice(0, MACHINE_START) + machineOf(original) + fresh.slice(MACHINE_END)

@@ -55,8 +55,8 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
       'The container may run or be off; one that is off also takes files where it can only read. A folder goes into a folder that exists, ' +
       "and `FOLDER/.` means its content. Files that go in belong to the container's user.",
     arguments: [
-      { name: 'from', summary: 'a file or folder of this machine, or NAME:/PATH', file: 'read' },
-      { name: 'to', summary: 'NAME:/PATH, or a file or folder of this machine', file: 'written' },
+      { name: 'from', summary: 'a file or folder of this machine, or NAME:/PATH', file: 'local-or-guest' },
+      { name: 'to', summary: 'NAME:/PATH, or a file or folder of this machine', file: 'local-or-guest' },
     ],
     options: [
       SIDECAR_FLAG,

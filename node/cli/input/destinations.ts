@@ -5,12 +5,7 @@ import { camel, type Command, longOf } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 
-export function checkDestinations(
-  session: Session,
-  { arguments: words = [], name, options = [] }: Command,
-): void {
-  // The command `vm cp` is exempt, because its `NAME:/PATH` is a path in a guest.
-  if (name === 'vm cp') return
+export function checkDestinations(session: Session, { arguments: words = [], options = [] }: Command): void {
   const typed = [
     ...words.filter(({ file }) => file === 'written').map((row) => session.words[row.name]),
     ...options

@@ -17,7 +17,7 @@ import type { NamedVm } from '../../../state/spares.ts'
 import { catchUp } from '../../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
-import { isCreatedAfter, isSameMachine } from '../../../vm/twins.ts'
+import { standsFor } from '../../../vm/twins.ts'
 import { recoverWithout } from '../failover-site.ts'
 import { lacksMajority } from '../lost-site/removed-hosts.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -74,11 +74,8 @@ export const SPARE_SITE_LOG = {
 } satisfies Handlers
 
 /** Whether a site has a VM, has deleted it, or has a later VM in its place. */
-const hasTraceOf = (state: SiteState, { id, name }: NamedVm): boolean =>
-  deletedUnder(state, id) !== undefined ||
-  Object.values(state.vms).some(
-    (vm) => isSameMachine(vm.id, id) || (vm.name === name && isCreatedAfter(vm.id, id)),
-  )
+const hasTraceOf = (state: SiteState, lost: NamedVm): boolean =>
+  deletedUnder(state, lost.id) !== undefined || Object.values(state.vms).some((vm) => standsFor(vm, lost))
 
 function logOf({ agreement, copies }: Context, siteName: string): SiteGroup {
   const group = siteGroupOf({ siteName })

@@ -1,7 +1,7 @@
 /** Defines the problem of VMs that are in no log since a spare has replaced their host. */
 import type { MeshState } from '../../../state/mesh.ts'
 import type { DroppedVm } from '../../../state/spares.ts'
-import { isCreatedAfter, isSameMachine } from '../../../vm/twins.ts'
+import { isSameMachine, standsFor } from '../../../vm/twins.ts'
 import { type Known, namesOf, row } from './row.ts'
 
 /** The time for which a dropped VM is reported, unless it comes back. No command gives up a VM that no log has. */
@@ -13,10 +13,8 @@ export const droppedVms = ({ removed = {}, sites }: MeshState): DroppedVm[] =>
     return dropped && site ? dropped.vms.map((vm) => ({ ...vm, site, host, atMs: dropped.atMs })) : []
   })
 
-const isBack = ({ id, name, site }: DroppedVm, { vms }: Known): boolean =>
-  vms.some(
-    (vm) => isSameMachine(vm.id, id) || (vm.site === site && vm.name === name && isCreatedAfter(vm.id, id)),
-  )
+const isBack = (lost: DroppedVm, { vms }: Known): boolean =>
+  vms.some((vm) => (vm.site === lost.site ? standsFor(vm, lost) : isSameMachine(vm.id, lost.id)))
 
 export const DROPPED_VMS = {
   'dropped-vm': row<DroppedVm>({
