@@ -3,6 +3,7 @@ import '../own-network.ts'
 import { execFileSync } from 'node:child_process'
 import { createSocket } from 'node:dgram'
 import { appendFileSync, mkdirSync, readdirSync, readlinkSync, statSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:net'
 import { join } from 'node:path'
 import test from 'ava'
 import { textOf } from '../../node/base/files.ts'
@@ -106,6 +107,20 @@ test.serial("a container's own packets for 127.0.0.1 do not reach the host's loo
   await godwit('vm exec writer -- /usr/bin/perl -e', SEND, lan)
   await until('the second datagram', () => arrived.includes(lan))
   t.deepEqual(arrived, [lan])
+})
+
+test.serial('a container reaches a listed port of the loopback at its gateway, and no other', async (t) => {
+  const ports = [PORT, PORT + 1]
+  const servers = ports.map((port) => createServer((socket) => socket.end('hello')).listen(port, '127.0.0.1'))
+  t.teardown(() => servers.forEach((server) => server.close()))
+  const reach = (port: number) =>
+    godwit('vm exec writer -- sh -c', `nc -w 5 10.0.2.2 ${port} </dev/null; true`)
+  t.is(await reach(PORT), '')
+  await mesh.end(quay, 'SIGTERM')
+  appendFileSync(quay.config, `loopbackPorts: [${PORT}]\n`)
+  await mesh.up(quay)
+  await godwit('vm restart writer --kill')
+  t.deepEqual([await reach(PORT), await reach(PORT + 1)], ['hello', ''])
 })
 
 test.serial("no process that the peer has started holds a file of the peer's databases", (t) => {

@@ -388,7 +388,7 @@ const ROWS = [
     byFleet: true,
     kind: 'list',
     summary:
-      "TCP and UDP ports of this host's loopback that all its VMs behind NAT may reach, at their gateway",
+      "TCP and UDP ports of this host's loopback that all its guests behind NAT may reach, at their gateway",
     otherwise: 'none',
   },
   {

@@ -18,12 +18,18 @@ export type Step = readonly [name: string, ...words: (number | string)[]]
 type Nic = VmSpec['nics'][number] & { readonly index: number; readonly mac: string }
 /** The host's end of the veth pair of a bridged NIC. */
 type Port = BridgePort & { readonly name: string }
+/** How the slirp4netns of a NIC behind NAT is kept from the host's loopback (../common/loopback-ruleset.ts). */
+export type Nat = {
+  /** The group id with which slirp4netns runs, and by which nftables recognises it. */
+  readonly group: number
+  /** Whether the gateway's address leads to the loopback, of which nftables opens only the listed ports. */
+  readonly hasOpenGateway: boolean
+}
 export type Card = Nic & {
   readonly mtu: number
   readonly veth?: Veth
   readonly port?: Port
-  /** The slirp4netns of a NIC behind NAT runs with this group id (../common/loopback-ruleset.ts). */
-  readonly natGroup?: number | undefined
+  readonly nat?: Nat | undefined
 }
 
 const NET = `${HOME}/net`
@@ -118,15 +124,16 @@ export function cardSteps(name: string, cards: readonly Card[], isSystem: boolea
 }
 
 function deviceSteps(name: string, card: Card): Step[] {
-  const { index, mtu, port, veth } = card
+  const { index, mtu, nat, port, veth } = card
   if (port !== undefined) return bridgeSteps(card, port)
   if (veth !== undefined) {
     const router = `--net=/proc/1/fd/${namespaceDescriptor(index)}`
     return [['run', 'nsenter', router, 'ip', 'link', 'set', veth.end, 'netns', NET, 'name', `eth${index}`]]
   }
   const socket = `${HOME}/slirp${index}`
-  const program = [...(card.natGroup === undefined ? [] : inGroup(card.natGroup)), 'slirp4netns']
-  const confined = ['--disable-host-loopback', '--enable-sandbox', '--enable-seccomp']
+  const program = [...(nat === undefined ? [] : inGroup(nat.group)), 'slirp4netns']
+  const gateway = nat?.hasOpenGateway ? [] : ['--disable-host-loopback']
+  const confined = [...gateway, '--enable-sandbox', '--enable-seccomp']
   const terms = [
     `--mtu=${mtu}`,
     `--cidr=${userAddress(index, 0)}/24`,

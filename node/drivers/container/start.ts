@@ -42,7 +42,7 @@ import { LOCK_SECONDS } from '../qemu/guest-start.ts'
 import { withAccess } from '../qemu/disks/files/file-access.ts'
 import type { QemuMachine } from '../qemu/machine.ts'
 import { servedAmong } from '../qemu/disks/files/served-disks.ts'
-import { type Card, networkCard, userCard } from './cards.ts'
+import { type Card, type Nat, networkCard, userCard } from './cards.ts'
 import { homeOf } from './container.ts'
 import { groupsNamed, isUnified, killGroups, removeGroups } from './groups.ts'
 import { type Planned, planOf, writePlan } from './plan.ts'
@@ -118,8 +118,8 @@ export async function startContainer(
       throw qemuFailure(name, `its user and groups need ids below ${IDS.size}, or \`isolation: vm\``)
     members.push({ ...member, command, emptying: emptyingOf(machine, member.slot) })
   }
-  const natGroup = await natGroupOf(machine, folder, host)
-  const cards = isIdle ? [] : await cardsOf(machine, host.taps, natGroup)
+  const nat = await natOf(machine, folder, host)
+  const cards = isIdle ? [] : await cardsOf(machine, host.taps, nat)
   const disks = await Promise.all(machine.disks.map((disk) => withAccess(disk, 'qemu-storage-daemon')))
   const token = randomUUID()
   const groupName = `godwit-${vm}-${token.slice(0, 8)}`
@@ -136,7 +136,7 @@ export async function startContainer(
     qmp: folder.qmp,
     cgroup,
     groups: groups.folders,
-    natGroup,
+    natGroup: nat?.group,
     startedAt: new Date().toISOString(),
     served: servedAmong(disks),
     spec: writeSpec(withoutUserData(spec)),
@@ -226,17 +226,20 @@ async function setuidFoldersOf({ spec }: QemuMachine, { folders }: Host): Promis
 }
 
 /**
- * Returns the group id for a container's slirp4netns, by which nftables keeps it from the host's loopback. slirp4netns
- * itself closes only the gateway's address, and delivers a packet that the container addresses to 127.0.0.1.
+ * Returns how a container's slirp4netns is kept from the host's loopback. It needs nftables, because slirp4netns itself
+ * closes only the gateway's address, and delivers a packet that the container addresses to 127.0.0.1.
  */
-const natGroupOf = async ({ spec }: QemuMachine, folder: MachineFolder, { loopback }: Host) =>
-  loopback !== undefined && hasNat(spec) ? guestIdOf(await realpath(folder.path)) : undefined
+async function natOf(
+  { spec }: QemuMachine,
+  folder: MachineFolder,
+  { loopback }: Host,
+): Promise<Nat | undefined> {
+  if (loopback === undefined || !hasNat(spec)) return undefined
+  const hasOpenGateway = loopback.loopbackPorts.length > 0 && (await loopback.means()).whyNoRule === undefined
+  return { group: await guestIdOf(await realpath(folder.path)), hasOpenGateway }
+}
 
-function cardsOf(
-  { name, spec, vm }: QemuMachine,
-  taps: Taps | undefined,
-  natGroup?: number,
-): Promise<Card[]> {
+function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined, nat?: Nat): Promise<Card[]> {
   const cards = spec.nics.map(async (written, index): Promise<Card> => {
     const nic = { ...written, index, mac: written.mac ?? macOf(vm, index) }
     const { bridge, network } = nic
@@ -247,7 +250,7 @@ function cardsOf(
         throw qemuFailure(name, `network ${network}: this host has no routers`, { code: 'host-lacks' })
       return networkCard(nic, await taps.vethOf(vm, network).catch((error: Error) => refuse(error.message)))
     }
-    if (bridge === undefined) return { ...userCard(nic), natGroup }
+    if (bridge === undefined) return { ...userCard(nic), nat }
     // The bridge port gets a random name, because Linux removes the port of an earlier start only after a delay.
     const port = { ...portOf(nic), name: `gwc${randomUUID().slice(-10)}` }
     if (port.mtu === 0)
