@@ -37,7 +37,7 @@ const TABLE: Table = {
     'migration/{availability/cost-estimate,gateway/piece-hashes,gateway/url,live/migration-streams,ram/memory}',
     'migration/swarm/{blocks,busy-peers,manifest,read-order,swarm}',
     'node/{bundle,outside-input,placement/rules,reconcile/steps,state/recorded-logs,vm/record,vm/spec-options}',
-    'node/features/{backups/restored-vm,points/inherited-rules}',
+    'node/features/{backups/restored-vm,points/confirmations,points/inherited-rules}',
     'node/cli/{destroying,dry-runs,first-tasks,join,launcher,ui,whole-operations}',
     'node/cluster/{agreement/backup-generations,agreement/rival-generations,data-folder/restored-host}',
     'node/cluster/{peers/removed-destination,raft/group,raft/slow-hosts}',

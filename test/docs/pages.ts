@@ -227,7 +227,9 @@ function permissionsPage(): string {
   const files = COMMANDS.filter(({ worksOn }) => worksOn === undefined).flatMap(
     ({ name, arguments: words = [], options = [] }) =>
       [...words.map((row) => ({ ...row, flags: row.name })), ...options].flatMap(({ file, flags }) =>
-        file === 'read' || file === 'written' ? [`| \`${name}\`: \`${flags}\` | ${file} |`] : [],
+        file === undefined || file === 'host'
+          ? []
+          : [`| \`${name}\`: \`${flags}\` | ${file === 'local-or-guest' ? 'read or written' : file} |`],
       ),
   )
   const local = COMMANDS.flatMap(({ name, worksOn }) =>
