@@ -1,4 +1,5 @@
 /** A host that is asked again for data that it has once received looks at its store, and repairs what it has lost. */
+import assert from 'node:assert/strict'
 import test from 'ava'
 import { must } from '../../../../protocols/outcome.ts'
 import { PointMesh } from './support.ts'
@@ -29,7 +30,7 @@ function withSnapshot() {
   const before = mesh.host('aa-1').chunks.held()
   mesh.done('aa-1', 'vm.snapshot', { name: 'web', snapshot: 'monday' })
   const [written = ''] = mesh.host('aa-1').chunks.held().difference(before)
-  const [{ point }] = mesh.context('aa-1').points.holdings.of(vm)
+  const { point } = mesh.context('aa-1').points.holdings.of(vm)[0] ?? assert.fail('no snapshot')
   return { mesh, vm, point, written, from: mesh.host('aa-1').terms.id }
 }
 
