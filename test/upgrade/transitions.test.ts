@@ -86,7 +86,7 @@ longSerial('two tills are changed, restored and moved during an upgrade, and aft
   await restores(crane, `backup restore ${place} hill/till --yes`, 'hill')
   await restores(mast, `backup restore ${place} ${(await show('hill/till')).vm.id} --yes`, 'hill')
   for (const line of [`restore ${place} harbour/till`, `prune ${place} harbour/till --keep 1d`]) {
-    const { code, err } = await mesh.godwit(newerAtMast, `backup ${line}`.split(' '))
+    const { code, err } = await mesh.godwit(newerAtMast, `backup ${line} --yes`.split(' '))
     t.true(code === 2 && err.includes(`${id} (harbour)`), err)
   }
   await restores(newerAtMast, `backup restore ${place} ${id} --yes`, 'harbour')
