@@ -6,6 +6,7 @@ import { generationOf, isUnheard } from '../../../node/state/recovery.ts'
 import { type Aspects, aspectsOf } from '../aspects.ts'
 import type { Flag, Order, Orders } from '../orders.ts'
 import type { Shops, Vm } from '../shops.ts'
+import { noteBootBesideTwin } from './twins.ts'
 
 /**
  * The properties of a VM that an automatic takeover may change without a command. Disks are among them, because a
@@ -94,8 +95,13 @@ export class Changes {
     }
   }
 
-  #noteWanted({ host, id }: Vm): void {
+  #noteWanted({ host, id, record }: Vm): void {
     this.#wantedMs.set(id, this.#shops.world.nowMs)
+    // A booting host may take a start back before the guest runs, or while the twin is being restarted.
+    const wanted = [...this.#shops.vms().values()].flatMap((vm) =>
+      vm.record.wanted === 'running' ? vm.id : [],
+    )
+    if (record.wanted === 'stopped') noteBootBesideTwin(this.#shops, host, id, wanted)
     const move = host.node?.context.moves.cancelling(id)
     if (move !== undefined) this.#overtaken.add(move)
   }

@@ -16,6 +16,19 @@ const WAKING_MS = 1_000
 
 const MOVES: ReadonlySet<string> = new Set(['vm move', 'peer drain', 'site evacuate'])
 
+/** Notes a VM whose host has just booted, if a twin of it is among the VMs `active`. */
+export function noteBootBesideTwin(
+  shops: Shops,
+  host: Guest['host'],
+  vm: string,
+  active: readonly string[],
+): void {
+  const peer = host.node?.context
+  const hasBooted = peer !== undefined && peer.ports.clock.nowMs() - peer.startedMs < TWIN_BOOT_MS
+  if (hasBooted && active.some((other) => other !== vm && isSameMachine(other, vm)))
+    shops.bootedBesideTwin.set(vm, shops.world.nowMs)
+}
+
 export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
   const isWaking = ({ host }: Guest): boolean =>
     shops.world.nowMs - (shops.wokeMs.get(host) ?? -Infinity) <= WAKING_MS
@@ -23,12 +36,8 @@ export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
   for (const { host, spec } of guests)
     if (spec.barred !== undefined)
       flag('runs barred', `${host.terms.site}/${spec.name}`, `on ${host.terms.name}`)
-  for (const { host, vm } of guests) {
-    const peer = host.node?.context
-    const hasBooted = peer !== undefined && peer.ports.clock.nowMs() - peer.startedMs < TWIN_BOOT_MS
-    if (hasBooted && guests.some((other) => other.vm !== vm && isSameMachine(other.vm, vm)))
-      shops.bootedBesideTwin.set(vm, shops.world.nowMs)
-  }
+  const ids = guests.map(({ vm }) => vm)
+  for (const { host, vm } of guests) noteBootBesideTwin(shops, host, vm, ids)
   for (const identityOf of [({ vm }: Guest): string => vm, machineOf])
     for (const twins of Map.groupBy(guests, identityOf).values()) {
       if (twins.length < 2) continue
