@@ -3,7 +3,8 @@
  * The rule that would be in force comes from a dry run, because only the VM's site knows what the VM inherits.
  */
 import type { Answer } from '../rpc/operations.ts'
-import { DEFAULT_KEEP, lifetimeMs } from '../vm/protection.ts'
+import { DEFAULT_KEEP, isSynchronous, lifetimeMs } from '../vm/protection.ts'
+import type { IsNear } from '../vm/rule-kinds.ts'
 import { keepOf, keepsAll, lossesOfFailover, lossesOfRule } from '../vm/protection-losses.ts'
 import { specChangesFor } from '../vm/rule-changes.ts'
 import type { Protection, RuleChange } from '../vm/spec-protection.ts'
@@ -96,7 +97,7 @@ export async function confirmedSiteRule(
   const { merge } = await import('../vm/changed-spec.ts')
   const tried = await unlessOlder(session.get('site.protect', { changes, dryRun: true }))
   const after = tried ?? ((merge(before, changes) ?? {}) as Protection)
-  const losses = lossesOfRule(before, after)
+  const losses = lossesOfRule(before, after, await nearTo(session, before.site, before))
   const keep = keepOf(after)
   // The first retention of a site also holds for points that exist: those of an earlier rule, or of a VM's own schedule.
   if (keepOf(before) === undefined && keep !== undefined)
@@ -118,7 +119,16 @@ async function lossesOfVmRule(session: Session, shown: Shown, after: Protection)
   const { protect: before = {} } = shown
   const keep = keepOf(after)
   const isFirstKeep = keepOf(before) === undefined && keep !== undefined
-  return [...lossesOfRule(before, after), ...(isFirstKeep ? await lossesOfPoints(session, shown, keep) : [])]
+  const losses = lossesOfRule(before, after, await nearTo(session, shown.vm.site, before))
+  return [...losses, ...(isFirstKeep ? await lossesOfPoints(session, shown, keep) : [])]
+}
+
+/** Returns the test of whether a target of a rule is its preferred standby: the VM's own site, or a host of it. */
+async function nearTo(session: Session, site: string, rule: Protection): Promise<IsNear> {
+  // An operator who may not list the peers is asked about each target that ends.
+  const peers = isSynchronous(rule) ? await session.get('peer.list').catch(() => []) : []
+  const hosts = peers.filter((peer) => peer.site === site).flatMap(({ id, name }) => [id, name])
+  return (target) => target.split('/')[0] === site || hosts.includes(target)
 }
 
 /**

@@ -10,13 +10,14 @@ import {
   parseSpan,
   type Span,
 } from './protection.ts'
+import { NONE_NEAR, partsOf } from './rule-kinds.ts'
 import type { Protection } from './spec-protection.ts'
 
 /**
  * Compares two rules in force. Each loss completes the sentence "The change …". A longer interval is no loss, because
- * the points that exist stay.
+ * the points that exist stay. Neither is another preferred standby, because the copy goes on.
  */
-export function lossesOfRule(before: Protection, after: Protection): string[] {
+export function lossesOfRule(before: Protection, after: Protection, isNear = NONE_NEAR): string[] {
   const losses: string[] = []
   if (before.every !== undefined && after.every === undefined) losses.push('ends the regular recovery points')
   else if (before.every !== undefined && (historyMsOf(after) ?? 0) > (parseSpan(before.every)?.ms ?? 0))
@@ -25,7 +26,9 @@ export function lossesOfRule(before: Protection, after: Protection): string[] {
   const keeps = keepOf(after)
   if (kept !== undefined && keeps !== undefined && !keepsAll(keeps, kept))
     losses.push(`keeps recovery points for ${keeps} instead of ${kept}`)
-  const targets = before.replicas?.filter((target) => !after.replicas?.includes(target)) ?? []
+  const targets = partsOf(before, isNear).replicas.targets.filter(
+    (target) => !after.replicas?.includes(target),
+  )
   if (targets.length > 0) losses.push(`ends the replicas at ${targets.join(', ')}`)
   if (isSynchronous(before) && !isSynchronous(after)) losses.push('ends the synchronous copy')
   for (const { keep = DEFAULT_BACKUP_KEEP, to } of before.backups ?? []) {

@@ -215,6 +215,9 @@ test('a command that takes nothing away needs no --yes', (t) =>
       'site protect --every 1h --keep 2d,30d',
       `policy apply ${piped({ even: true })}`,
       `policy apply ${piped({ even: false, spare: true })}`,
+      'vm create paired --host harbour-1 --image guest',
+      'vm protect paired --rpo 0 --replica harbour-2 --detach',
+      'vm protect paired --replica harbour-3 --detach',
       'vm stop near',
       'vm delete near --dry-run',
     ])
