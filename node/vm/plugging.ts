@@ -86,7 +86,12 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
   const added = wanted.filter(({ slot }) => diskIn(running, slot) === undefined)
   if (added.some(({ media }) => media === 'cdrom'))
     return { why: 'a CD-ROM drive cannot be plugged in; only its ISO file can be changed' }
-  const changes = changesFor(state, next).filter(({ slot }) => diskIn(next, slot) !== undefined)
+  const all = changesFor(state, next)
+  const changes = all.filter(({ slot }) => diskIn(next, slot) !== undefined)
+  // The disks of a VM fill its slots in order, and the slot of a disk that was removed before it was made is still empty.
+  const empty = all.find(({ slot }) => slot >= state.length && diskIn(next, slot) === undefined)
+  if (empty !== undefined && changes.some(({ slot }) => slot > empty.slot))
+    return { why: `the slot of the removed disk ${empty.slot} is closed only when its machine starts` }
   for (const disk of wanted.filter(({ media }) => media !== 'cdrom')) {
     const bus = busOf(next, disk)
     const before = diskIn(running, disk.slot)

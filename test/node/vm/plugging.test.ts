@@ -37,6 +37,14 @@ test('a disk grows, a disc is changed, and a gap and a free port are filled', (t
   t.deepEqual(spec, vmSpec.parse({ ...running, disks, nics: [{}, {}] }))
 })
 
+test('no disk is plugged in behind a slot that was never filled', (t) => {
+  const started = vmSpec.parse({ name: 'web', machine: 5, disks: [first] })
+  const next = vmSpec.parse({ ...started, disks: [first, { slot: 2, sizeMiB: 3 }] })
+  t.like(plugsFor(started, next, [system ?? GAP], []), {
+    why: 'the slot of the removed disk 1 is closed only when its machine starts',
+  })
+})
+
 test('all else is refused with its reason', (t) => {
   const cases: [object, RegExp][] = [
     [{ cpus: 2 }, /no empty sockets.*--machine 4/],
