@@ -15,6 +15,11 @@ export async function checkExact(session: Session, what: string, typed: string, 
   refuseIf(whyNotExact(what, typed, found, isBare ? await ownSite(session) : ''))
 }
 
+/** Adds a VM's site to its bare name if that is another site, so that a command which does not guess takes the name. */
+export async function exactName(session: Session, name: string, site: string | undefined): Promise<string> {
+  return site && !name.includes('/') && site !== (await ownSite(session)) ? `${site}/${name}` : name
+}
+
 /** Makes the check that a peer of release 0.3.0 or earlier leaves out. A failed lookup is left to the request itself. */
 export async function checkForOlder(session: Session, method: string, params: object): Promise<void> {
   const kind = exactKindOf(method, params)

@@ -142,9 +142,9 @@ export const VMS: Views = {
         key: 'at-next-start',
         wide: true,
         value: ({ access }) => list(access?.atNextStart ?? []),
-        text: ({ access, vm: { name } }) => {
+        text: ({ access, vm: { name, site } }) => {
           const keys = access?.atNextStart ?? []
-          return keys.length === 0 ? '-' : `${list(keys)}; now: godwit vm restart ${name}`
+          return keys.length === 0 ? '-' : `${list(keys)}; now: godwit vm restart ${site}/${name}`
         },
       },
       { key: 'addresses', wide: true, value: ({ access }) => (access && reached(access)) ?? null },

@@ -5,6 +5,7 @@ import { untilSiteFailoverApplies } from '../waits/site-failover.ts'
 import { DRY_RUN, needsConsent } from '../input/confirmation.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
+import { exactName } from '../exact-names.ts'
 import type { Session } from '../session.ts'
 import { type Bind, boundTo, retryOnConflict } from '../spec-change.ts'
 import { VM, VMS } from './arguments.ts'
@@ -213,7 +214,7 @@ export async function sendChanges(
   else if (dryRun) session.note(`${name} would be changed`)
   else if (isOn && atNextStart.length > 0)
     session.note(
-      `${name} gets its new ${atNextStart.join(', ').replaceAll('MiB', '')} with \`godwit vm restart ${name}\`; a reboot inside the guest is not enough`,
+      `${name} gets its new ${atNextStart.join(', ').replaceAll('MiB', '')} with \`godwit vm restart ${await exactName(session, name, answered.value.site)}\`; a reboot inside the guest is not enough`,
     )
   if (
     atNextStart.includes('nics') &&

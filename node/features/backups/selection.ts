@@ -63,7 +63,22 @@ export function matching(
 
 /** Returns the backups of the single VM that a name means. Commands that change something use this strict match. */
 export function* ofOneVm(context: Context, all: readonly Backup[], asked: Asked): Routine<Backup[]> {
-  return ofNamedVm(context, all, asked, yield* presentVm(context, all, asked.name))
+  const own = atOwnSite(context, all, asked)
+  return ofNamedVm(context, all, own, yield* presentVm(context, all, own.name))
+}
+
+/** Lets a bare name mean this site's VM that has backups, even if it is deleted and another site has the name too. */
+function atOwnSite(context: Context, all: readonly Backup[], asked: Asked): Asked {
+  const { siteName } = context.config.identity
+  const isNamed = ({ name }: Named): boolean => name === asked.name
+  const named = savedVms(context, all).filter(isNamed)
+  const own = named.findLast(({ site }) => site === siteName)
+  if (own === undefined || named.some(({ site }) => site === '')) return asked
+  // A twin at another site is no namesake, but the VM itself or its fork.
+  const hasNamesake = [...named, ...reportedVms(context).filter(isNamed)].some(
+    ({ id, site }) => site !== siteName && !isSameMachine(id, own.id),
+  )
+  return hasNamesake ? { ...asked, name: fullNameOf(own) } : asked
 }
 
 /**
@@ -135,7 +150,8 @@ function ofNamedVm(
 }
 
 /** Selects one backup of a VM by name, id or time. The default is the newest backup. */
-export function* chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Routine<Backup> {
+export function* chooseBackup(context: Context, all: readonly Backup[], typed: Asked): Routine<Backup> {
+  const asked = atOwnSite(context, all, typed)
   const present = yield* presentVm(context, all, asked.name)
   const found = ofNamedVm(context, all, asked, present)
   const isNewest = asked.point === undefined && asked.atMs === undefined

@@ -40,6 +40,8 @@ export type Found = Summary & {
 export type Catalog = {
   /** The VM's name, or the text by which the operator has named the VM. */
   readonly name: string
+  /** The VM's name with its site, if the VM is gone. Its bare name may then lead to a namesake at another site. */
+  readonly fullName?: string | undefined
   /** The VM's recovery points, the oldest first. */
   readonly points: readonly Found[]
   /** The names of the peers that did not answer. */
@@ -128,9 +130,11 @@ export function* findPoints(context: Context, typed: string, snapshots: boolean)
     refuseIf(lacksRole(context, 'reading recovery points', 'operator', vm.value.siteId))
   const owner = vm.ok ? vm : find('vm', typed, ownersOf(context, points), '')
   if (!owner.ok) refuse(!vm.ok && owner.failure.code === 'NOT_FOUND' ? vm.failure : owner.failure)
-  const { id, name } = owner.value
+  const { id, name, site } = owner.value
+  const fullName = vm.ok || site === '' ? undefined : `${site}/${name}`
   const nowMs = context.observation.time().latestMs
-  return { vm: id, name, nowMs, points: withLineages(points.filter((each) => each.vm === id)), missing }
+  const own = withLineages(points.filter((each) => each.vm === id))
+  return { vm: id, name, fullName, nowMs, points: own, missing }
 }
 
 type Question = { readonly name: string; readonly snapshots: boolean }
@@ -193,7 +197,8 @@ function* readPages(context: Context, peer: PeerId, question: Question): Routine
 }
 
 /** Chooses a recovery point by snapshot name or id, or by time. The default is the newest point. */
-export function choose({ missing, name, nowMs, points }: Catalog, { atMs, point }: Choice): Outcome<Found> {
+export function choose(catalog: Catalog, { atMs, point }: Choice): Outcome<Found> {
+  const { fullName: name = catalog.name, missing, nowMs, points } = catalog
   const silent = missing.length > 0 && { silent: missing.slice(0, 8) }
   if (point !== undefined) {
     const id = point.toUpperCase()

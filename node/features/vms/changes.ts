@@ -283,6 +283,7 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   const answer = {
     id,
     name: spec.name,
+    site: context.config.identity.siteName,
     state,
     atOnce,
     atNextStart,

@@ -67,6 +67,7 @@ export const VM_MACHINE = {
     answer: z.object({
       id: z.string(),
       name: z.string(),
+      site: z.string().optional(),
       state: z.string(),
       atOnce: keys.describe('keys of the spec whose new values count now'),
       atNextStart: keys.describe('keys whose new values the guest gets when it starts next'),

@@ -144,12 +144,13 @@ test.serial(
 
 test.serial(
   'all VMs come back, each at its site, and can go back to an earlier backup',
-  withTills(async (t, { backups, restores, run, running, stage }) => {
+  withTills(async (t, { backups, json, restores, run, running, stage }) => {
     await run('vm create db --image guest --site hill')
     t.true((await stage.ask('hill-1', 'vm.set', { name: 'till', changes: { dependsOn: ['db'] } })).ok)
     await run('vm backup hill/till hill/db --to /nas')
     for (const vm of ['harbour/till', 'hill/till', 'hill/db']) await run(`vm delete ${vm} --yes`)
-    t.regex(await run('backup restore /nas till', 2), /harbour\/till, hill\/till/)
+    t.like(await json('backup restore /nas till'), { result: { vmSite: 'harbour' } })
+    await run('vm delete till --yes')
     t.notRegex(await run('backup restore /nas --all'), /without/)
     t.regex(await run('backup restore /nas --all'), /^(left \w+\/\w+ alone: it exists\n){3}$/)
     t.deepEqual(running(), ['harbour/till', 'hill/db', 'hill/till'])

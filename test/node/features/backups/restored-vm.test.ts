@@ -112,3 +112,15 @@ test('a VM that is gone comes back running or stopped, as it was', async (t) => 
   await mesh.type('backup restore /nas db --as look --yes')
   t.deepEqual(mesh.states().toSorted(), ['aa/db running', 'aa/look running', 'bb/old stopped'])
 })
+
+test("a bare name means this site's deleted VM, not its namesake at another site", async (t) => {
+  const mesh = new Sites()
+  const own = await mesh.backUp('db')
+  await mesh.type('vm create db --site bb --image base --yes')
+  mesh.run(15_000)
+  await mesh.backUp('bb/db')
+  await mesh.remove('db')
+  t.regex(await mesh.type('vm set db --cpus 2'), /`godwit vm restart bb\/db`/)
+  t.is(await mesh.restored('db'), own)
+  t.deepEqual(mesh.states().toSorted(), ['aa/db running', 'bb/db running'])
+})
