@@ -843,6 +843,7 @@ export const removalView = z.object({
     .array(z.string())
     .optional()
     .describe('recovery points, images and other copies that no host has taken from it'),
+  witnessOf: z.array(z.string()).optional().describe('the other sites that lose their witness with it'),
   isComplete: z
     .boolean()
     .optional()

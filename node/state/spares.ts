@@ -15,6 +15,7 @@ import {
   FLEETS_MAX,
   LABELS_MAX,
   SITE_VMS_MAX,
+  SITES_MAX,
   SPARES_MAX,
 } from '../../protocols/limits.ts'
 import {
@@ -54,6 +55,8 @@ export const spareFields = {
   forks: since(WAYS_BACK, optional(list(vmId, SITE_VMS_MAX))),
   /** Whether the VMs start while their disks are still being downloaded. */
   early: since(EARLY_STARTS, optional(boolean)),
+  /** The other sites whose witness the dead host was. The spare takes its place there too. */
+  witnessOf: since(SAFE_DEFAULTS, optional(list(name, SITES_MAX))),
   /** The dead host's VMs, and the newest copy of the site's log, at the time when the spare was ordered. */
   expected: since(SAFE_DEFAULTS, optional(record({ vms: namedVms, generation, index: integer(0, 2 ** 52) }))),
 }

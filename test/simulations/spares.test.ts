@@ -14,6 +14,22 @@ const tillOf = async (shops: Shops): Promise<string> =>
     .filter((line) => line.includes('till'))
     .join()
 
+test.serial('a spare becomes the witness that its host was, and a removal names that vote', async (t) => {
+  const shops = new Shops(t, 1, 2, { sites: ['depot'] })
+  await shops.play(async () => {
+    const old = shops.cluster.host('shop-1')
+    await shops.type('site witness office shop/shop-1')
+    const removal = await shops.type('peer remove shop/shop-1 --dry-run')
+    t.regex(removal, /without \S*shop-1, office has no witness/)
+    old.cutPower()
+    const { said, token } = await shops.ordersSpare(old)
+    t.regex(said, /the spare becomes the witness of office, as shop-1 was/)
+    const { box } = await shops.plugs('spare', token)
+    await shops.until('the job ends', async () => /replace .*done/.test(await shops.type('job list')))
+    t.is(shops.cluster.host('office-1').node?.context.agreement.site.state.witness, box.terms.id)
+  })
+})
+
 test.serial("a spare gets the name, the VM, the address and the secrets of a shop's only box", async (t) => {
   const shops = new Shops(t, 1)
   await shops.play(async () => {

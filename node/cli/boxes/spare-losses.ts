@@ -6,13 +6,17 @@ import { humanDuration } from '../output/human.ts'
 
 type Plan = Answer<'token.create-spare'>
 
-export function explainSpare({ hasNoLog, host, isAlone, isRemoved, site, vms, volumes }: Plan): string[] {
+export function explainSpare(plan: Plan): string[] {
+  const { hasNoLog, host, isAlone, isRemoved, site, vms, volumes, witnessOf } = plan
   const lines = vms.map((vm) => fateOf(site, vm))
   if (hasNoLog)
     lines.push(
       `no peer has a copy of the log of ${site}: the site starts with an empty one, and VMs come back as forks, under new ids`,
     )
   else if (vms.length === 0) lines.push(`${host} has no VMs`)
+  if (vms.length > 0)
+    lines.push(`snapshots that only ${host} has do not come back, and neither do the files in its folders`)
+  if (witnessOf) lines.push(`the spare becomes the witness of ${listed(witnessOf)}, as ${host} was`)
   if (volumes.length > 0)
     lines.push(
       `these free volumes of ${host} are lost${isAlone ? '' : ', unless another host has its copy by now'}: ${listed(volumes)}`,

@@ -326,6 +326,23 @@ async function whileHandingOver<T>(session: Session, ask: () => Promise<T>): Pro
   }
 }
 
+/** Names what else a removal takes along. A dry run names the same. */
+function noteOtherLosses(session: Session, removal: Answer<'peer.remove'>): void {
+  const { isComplete, peer, volumes, witnessOf = [] } = removal
+  if (isComplete === false)
+    session.note(
+      `warning: not all that ${peer} holds is known. Snapshots, replicas and images that only it has leave the mesh with it`,
+    )
+  if (volumes)
+    session.note(
+      `warning: these volumes of ${peer} are lost, unless another host of its site has a copy: ${volumes.join(', ')}`,
+    )
+  for (const site of witnessOf)
+    session.note(
+      `warning: without ${peer}, ${site} has no witness, and so no automatic failover. To give it another: godwit site witness ${site} PEER`,
+    )
+}
+
 async function remove(session: Session, name: string): Promise<number> {
   const own = name === 'self'
   const params = { name, force: session.has('force'), ...(!own && theftOf(session)) }
@@ -336,6 +353,7 @@ async function remove(session: Session, name: string): Promise<number> {
       session.note(
         `${params.force ? 'it would take along' : 'other hosts would have to take'} ${removal.copies.join(', ')}`,
       )
+    noteOtherLosses(session, shownWithSites(removal))
     noteTheft(session, removal, 'would end')
     const fate = removal.removedAt === undefined ? 'removed from the mesh' : 'declared stolen'
     session.note(`${shownWithSites(removal).peer} would be ${fate}`)
@@ -347,7 +365,7 @@ async function remove(session: Session, name: string): Promise<number> {
   const removal = shownWithSites(
     await whileHandingOver(session, () => session.print('peer-removal', 'peer.remove', params)),
   )
-  const { stolen, copies = [], isComplete, lastOf, leaderless, orphans, peer, site, volumes } = removal
+  const { stolen, copies = [], lastOf, leaderless, orphans, peer, site } = removal
   if (orphans.length > 0)
     session.note(`warning: these VMs of ${peer} are left without a host: ${orphans.join(', ')}`)
   if (orphans.length > 0 && !own) {
@@ -371,14 +389,7 @@ async function remove(session: Session, name: string): Promise<number> {
     }
   }
   if (copies.length > 0) session.note(`warning: these leave the mesh with ${peer}: ${copies.join(', ')}`)
-  if (isComplete === false)
-    session.note(
-      `warning: not all that ${peer} holds is known. Snapshots, replicas and images that only it has leave the mesh with it`,
-    )
-  if (volumes)
-    session.note(
-      `warning: these volumes of ${peer} are lost, unless another host of its site has a copy: ${volumes.join(', ')}`,
-    )
+  noteOtherLosses(session, removal)
   for (const group of leaderless)
     session.note(
       `warning: group ${group} has no quorum now. godwit raft health --group ${group} names the peers that have its log. On one of them: godwit raft recover --group ${group}`,

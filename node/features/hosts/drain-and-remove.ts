@@ -43,6 +43,7 @@ import { refusal } from '../../state/volumes.ts'
 import { ASK_MS, findListed, findStored, INVENTORY, type Listed, NAMED_MAX } from './inventory.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import { findStolen, showTheft } from './stolen.ts'
+import { findWitnessed } from '../mesh/site-witness.ts'
 import type { Context, Handlers } from './context.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { findDue } from './hand-over.ts'
@@ -102,14 +103,16 @@ export const DRAIN_AND_REMOVE = {
     if (!force) yield* checkVotes(context, peer)
     const ending = { orphans: listed.vms.length, idle: !force, stolenMs, labels: listed.labels }
     if (dryRun) yield* changeMesh(context, removalOf(context, peer, ending), dryRun)
-    if (!force && !dryRun) return yield* drainAndRemove(context, peer, listed)
+    const witnessed = yield* findWitnessed(context, peer)
+    const votes = witnessed.length > 0 && { witnessOf: witnessed }
+    if (!force && !dryRun) return { ...(yield* drainAndRemove(context, peer, listed)), ...votes }
     const stored = yield* listSoleCopies(context, peer)
-    if (!force) return removalView(context, peer, listed, stored)
+    const view = { ...removalView(context, peer, listed, stored), ...votes }
+    if (!force) return view
     const sole = yield* findGroups(context, peer, 'sole')
     // A leaderless site is always listed, because a host that joined after the site lost its leader does not know the
     // site's voters.
     const unled = listed.site === 'leaderless' && hasNeighbours(context, peer) ? [`site/${peer.site}`] : []
-    const view = removalView(context, peer, listed, stored)
     const stolen = stolenMs !== undefined && { stolen: showTheft(context, peer.id, stolenMs) }
     if (!dryRun) yield* endAdmission(context, peer, ending)
     return { ...view, leaderless: [...new Set([...sole, ...unled])], ...stolen }

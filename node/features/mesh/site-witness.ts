@@ -8,12 +8,13 @@ import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import type { copyAnswer } from '../../../protocols/roles/copy-messages.ts'
-import { poll, type Routine, waitFor } from '../../base/routine.ts'
+import { attempt, parallel, poll, type Routine, waitFor } from '../../base/routine.ts'
 import { askLogHolder } from '../../cluster/agreement/site-copy-placement.ts'
 import type { Call } from '../../rpc/call.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { isWitness } from '../../state/site.ts'
+import { askHere } from '../../toolkit/ask.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { passTo, withParams } from '../../toolkit/forwarding.ts'
 import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
@@ -45,6 +46,20 @@ export const SITE_WITNESS = {
     return show(context)
   },
 } satisfies Handlers
+
+/** Returns the names of the other sites whose witness a peer is, among the sites that answer. */
+export function* findWitnessed(context: Context, { id, siteId }: FoundPeer): Routine<string[]> {
+  const { state } = context.agreement.mesh
+  // Only a site with two hosts lets a witness vote, and a peer of a limited site cannot be one.
+  const sites = Object.values(state.sites).filter(
+    (site) => site.id !== siteId && peersOfSite(state, site.id).length > 1 && !isLimited(state, siteId),
+  )
+  const found = yield* parallel(sites, function* ({ name }) {
+    const witnesses = yield* attempt(askHere(context, 'site.witnesses', { name }))
+    return witnesses.ok && witnesses.value.some(({ peerId }) => peerId === id) ? [name] : []
+  })
+  return found.flat()
+}
 
 /** Forwards the request to the site that it names. Returns only if this peer belongs to that site. */
 function* atSite(context: Context, call: Call<{ readonly name: string }>): Routine {

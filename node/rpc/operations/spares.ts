@@ -41,6 +41,7 @@ export const SPARE_OPERATIONS = {
       volumes: z.array(z.string()).describe('free ones that the host has'),
       isAlone: z.boolean().describe('no other host of its site can open its secrets'),
       hasNoLog: z.boolean().optional().describe("no peer has its site's log, so its VMs come back as forks"),
+      witnessOf: z.array(z.string()).optional().describe('the sites whose witness the spare becomes'),
       isRemoved: z.boolean().optional().describe('the host has been removed from the mesh'),
     }),
     kind: 'token-created',

@@ -3,6 +3,7 @@
  * operator would otherwise type:
  *
  *   recover the site's log, if the host had its majority ─▶ label the spare ─▶ fail each VM over, by force ─▶ fleets make the others anew
+ *     ─▶ make the spare the witness that the host was
  *
  * For a host that has joined a site without hosts on a plain token, it takes only the first step. Each step begins with
  * what the site's log still has on the dead host, so another leader goes on with the rest.
@@ -135,20 +136,31 @@ function* replace(context: Context, job: Job, spare: Joined): Routine<{ vms: str
   job.phase('starting')
   const faults = yield* parallel(vms, function* (vm) {
     const outcome = yield* persist(context, job, () => bringBack(context, job, spare, vm))
-    return outcome.ok ? [] : [`${vm.name}: ${describeFailure(outcome.failure)}`]
+    return outcome.ok ? [] : [`${vm.name} (${describeFailure(outcome.failure)})`]
   })
   const forks = yield* parallel(spare.forks ?? [], function* (vm) {
     const outcome = yield* persist(context, job, () => fork(context, job, spare, vm))
-    if (!outcome.ok) faults.push([`${vm}: ${describeFailure(outcome.failure)}`])
+    if (!outcome.ok) faults.push([`${vm} (${describeFailure(outcome.failure)})`])
     return outcome.ok ? outcome.value : []
   })
   // The operator has agreed to the loss of the VMs that have no replica if no copy of the site's log was left.
   if (spare.forks === undefined)
     for (const { name } of yield* findDropped(context, spare))
-      faults.push([`${name}: the recovered log lacks it`])
+      faults.push([`${name} (the recovered log lacks it)`])
+  for (const name of spare.witnessOf ?? []) {
+    const outcome = yield* attempt(becomeWitness(context, spare, name))
+    if (!outcome.ok) faults.push([`the vote as witness of ${name} (${describeFailure(outcome.failure)})`])
+  }
   if (faults.flat().length > 0)
     refuse({ code: 'USAGE', why: `the spare did not get ${listed(faults.flat())}`, next: 'godwit status' })
   return { vms: [...vms.map(({ name }) => name), ...forks.flat()].join(', ') }
+}
+
+/** Makes the spare the witness of another site, unless that site has got another witness meanwhile. */
+function* becomeWitness(context: Context, { host, peer }: Joined, name: string): Routine {
+  const witnesses = yield* askHere(context, 'site.witnesses', { name })
+  if (witnesses.every(({ peerId }) => peerId === host))
+    yield* askHere(context, 'site.witness', { name, peer })
 }
 
 /**

@@ -27,6 +27,7 @@ import { fromAfar, whyNotEarly } from '../../early-starts/early-points.ts'
 import { createJoinToken } from '../../mesh/join-tokens.ts'
 import { findHolders, type LogHolder, possibleHolders } from '../../mesh/log-holders.ts'
 import { showPeer } from '../../mesh/show.ts'
+import { findWitnessed } from '../../mesh/site-witness.ts'
 import { findPoints } from '../../points/catalog.ts'
 import { showVms } from '../../vms/list.ts'
 import { CHECK_MS } from '../failover-site.ts'
@@ -52,7 +53,10 @@ export const SPARE_TOKENS = {
     const { hasNoLog, labels, log, vms, volumes } = yield* findHeld(context, host)
     const fates = yield* parallel(vms, (vm) => findFate(context, host, vm))
     const isAlone = peersOfSite(context.agreement.mesh.state, host.siteId).every((id) => id === host.id)
+    const witnessed = yield* findWitnessed(context, host)
+    const witnessOf = witnessed.length > 0 && context.agreement.mesh.level >= SAFE_DEFAULTS && witnessed
     const plan = {
+      ...(witnessOf && { witnessOf }),
       site: host.site,
       host: host.name,
       vms: fates,
@@ -77,6 +81,7 @@ export const SPARE_TOKENS = {
     }
     const spare = {
       ...(context.agreement.mesh.level >= SAFE_DEFAULTS && { expected }),
+      ...(witnessOf && { witnessOf }),
       ...(forks && { forks }),
       ...(early && { early }),
       host: host.id,

@@ -24,7 +24,9 @@ export function recoveredText(vms: readonly RecoveredVm[]): string {
   )
   const isAutomatic = vms.every((vm) => vm.isAutomatic)
   // The losses count until the last renewal. A guest that was cut off has written on until its lease ended.
-  const more = isAutomatic ? `, and up to ${SITE_LEASE_MS / 1_000} s more unless ${site} lost power` : ''
+  const more = isAutomatic
+    ? `, and up to ${SITE_LEASE_MS / 1_000} s more unless ${site} lost power`
+    : `, and whatever was written at ${site} after it fell silent`
   const ifCutOff = `If ${site} is only cut off, its guests ${isAutomatic ? 'are frozen there' : 'run there too until it is back'}.`
   const old = vms.every(isBack)
     ? `${site} is back: it ends its guests, and keeps their disks as recovery points.`
