@@ -64,8 +64,9 @@ export async function loseHomelab(chain: Chain): Promise<void> {
 
   for (let round = 0; round < ROUNDS_MAX; round++) {
     await terminals.sleep(SETTLE_MS)
-    const advice = (await chain.problemsAt(hostAt(left))).find(
-      ({ next }) => next.join(' ') === `godwit site return ${lost}`,
+    // The advice names one site at a time, and VMs of another site may have been recovered earlier in the week.
+    const advice = (await chain.problemsAt(hostAt(left))).find(({ next }) =>
+      next.join(' ').startsWith('godwit site return '),
     )
     if (advice === undefined && round > 0) break
     // The command also moves VMs that left earlier in the week, and may refuse those. The plot's own VMs are checked below.

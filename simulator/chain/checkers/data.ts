@@ -9,7 +9,7 @@ import { packState } from '../../../node/vm/firmware-state.ts'
 import { isImageOf } from '../../../node/vm/runtimes.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import { compareEpochs, compareHomes, type Epoch } from '../../../protocols/epoch.ts'
-import { isSameMachine } from '../../../node/vm/twins.ts'
+import { isCreatedAfter, isSameMachine } from '../../../node/vm/twins.ts'
 import type { SimHost } from '../../host.ts'
 import type { Flag, Orders } from '../orders.ts'
 import type { Guest, Shops } from '../shops.ts'
@@ -333,11 +333,13 @@ export function follows(stamp: Stamp | undefined, earlier: Stamp | undefined): b
 
 /**
  * Returns whether the stamp (a numbered test write) was written to this disk, or to a disk from which this disk was
- * copied.
+ * copied. A VM that came back from one repository also goes back to the backups of its earlier selves in another.
  */
 function isRelated(stamp: Stamp, disk: Disk): boolean {
   for (let at = disk.last; at !== undefined; at = at.after) if (at.disk === stamp.disk) return true
-  return stamp.disk === disk
+  const { name, site, vm } = stamp.disk
+  const isEarlierSelf = isSameMachine(vm, disk.vm) && isCreatedAfter(disk.vm, vm)
+  return stamp.disk === disk || (isEarlierSelf && name === disk.name && site === disk.site)
 }
 
 export const describe = (stamp: Stamp | undefined): string =>

@@ -28,9 +28,10 @@ export function recoveredText(vms: readonly RecoveredVm[]): string {
     ? `, and up to ${SITE_LEASE_MS / 1_000} s more unless ${site} lost power`
     : `, and whatever was written at ${site} after it fell silent`
   const ifCutOff = `If ${site} is only cut off, its guests ${isAutomatic ? 'are frozen there' : 'run there too until it is back'}.`
-  const old = vms.every(isBack)
+  const back = vms.every(({ from }) => from === site)
     ? `${site} is back: it ends its guests, and keeps their disks as recovery points.`
-    : ifCutOff
+    : `${site} are back: they end their guests, and keep the disks as recovery points.`
+  const old = vms.every(isBack) ? back : ifCutOff
   const how = isAutomatic
     ? `${site} has stopped renewing the lease`
     : 'An operator has forced that, which is unsafe'
