@@ -96,7 +96,7 @@ test('a deleted VM is restored from the page of backups, and its earlier backups
   t.regex(await ui.submit(), /restored orders/)
   await ui.shows('.tree', /orders/)
   await ui.inspect('backup-restored')
-  t.like(await vmNamed(mesh, quay, 'orders'), { wanted: 'running' })
+  t.like(await vmNamed(mesh, quay, 'orders'), { wanted: 'stopped' }, 'as it was at the backup')
   await ui.press('main', 'harbour/orders')
   await ui.shows('.lanes', /backups/)
   await ui.browser.run(`document.querySelector('[role=slider]').focus()`)
@@ -106,7 +106,7 @@ test('a deleted VM is restored from the page of backups, and its earlier backups
 })
 
 test('a repository that is gone is disconnected once its schedule has ended, and its key is kept', async (t) => {
-  await godwit(`vm backup orders --to ${nas} --every 1d`)
+  await godwit(`vm backup orders --to ${nas} --every 1d --keep 7d,4w`)
   const isIdle = async () =>
     (await mesh.ask<Answer<'job.list'>>(quay, 'job.list')).every(({ state }) => state !== 'running')
   await until(

@@ -18,7 +18,7 @@ const COMMON_PAGES: readonly Page[] = [
   [
     'hill/till > Protection',
     /^till/,
-    'Console, Snapshot, Move, Power, More, Clone, Rename, Delete, List files, Restore as a new VM, Restore, Edit, Add',
+    'Console, Snapshot, Move, Power, More, Clone, Rename, Delete, List files, Restore as a new VM, Restore, Edit, Turn off, Add',
   ],
   ['hill', /^hill/, ''],
   ['Backups', /^Backups/, ''],
