@@ -238,14 +238,14 @@ test('a VM is cloned, and a deleted VM comes back from its backup', async () => 
 })
 
 test('a standby and a replica are ended and added again', async () => {
-  const rule = async (button: string, values: Record<string, string>, shown: RegExp): Promise<void> => {
+  const rule = async (button: string, values: Record<string, string>, shown: RegExp, asks?: RegExp) => {
     await ui.press('main', `${button} (office/orders)`)
-    await ui.submit(values)
+    await ui.submit(values, asks)
     await ui.shows('[aria-label=Rules]', shown)
   }
   await open('office/orders', 'Protection')
-  await rule('End: Standby', {}, /at depot[^]*Standby\snone/)
-  await rule('Edit: Replica', { replica: '' }, /Replica\snone/)
+  await rule('End: Standby', {}, /at depot[^]*Standby\snone/, /Go on/)
+  await rule('Edit: Replica', { replica: '' }, /Replica\snone/, /Go on/)
   await rule('Add: Standby', { failover: 'automatic' }, /with automatic failover/)
   await rule('Edit: Replica', { replica: 'harbour' }, /at harbour[^]*with automatic failover/)
 })
