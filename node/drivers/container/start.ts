@@ -236,7 +236,7 @@ async function natOf(
 ): Promise<Nat | undefined> {
   if (loopback === undefined || !hasNat(spec)) return undefined
   const hasOpenGateway = loopback.loopbackPorts.length > 0 && (await loopback.means()).whyNoRule === undefined
-  return { group: await guestIdOf(await realpath(folder.path)), hasOpenGateway }
+  return { group: guestIdOf(await realpath(folder.path)), hasOpenGateway }
 }
 
 function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined, nat?: Nat): Promise<Card[]> {
