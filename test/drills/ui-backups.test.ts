@@ -124,7 +124,7 @@ test('a repository that is gone is disconnected once its schedule has ended, and
   await ui.press('dialog', 'Close')
   await ui.find('harbour/orders')
   await ui.press('main', 'Protection', 'End')
-  await ui.submit()
+  await ui.submit({}, /Go on/)
   await ui.find('Backups')
   await ui.press('main', 'Disconnect')
   await ui.submit()
