@@ -96,6 +96,7 @@ function touchedKinds(patch: Patch, before: Protection, stated: Protection, isNe
   const hasStandby = rpo === undefined ? isSynchronous(before) : rpo === '0'
   const near = hasStandby && isTargets(replicas) ? replicas.filter(isNear) : []
   const isStandbyOnly = rpo === '0' && isTargets(replicas) && near.length > 0 && replicas.every(isNear)
+  const namesStandby = (partsOf(stated, isNear).standby ?? []).length > 0
   const isTouched = {
     points: 'every' in patch,
     replicas:
@@ -103,8 +104,14 @@ function touchedKinds(patch: Patch, before: Protection, stated: Protection, isNe
       patch['remoteRpo'] !== undefined ||
       (typeof rpo === 'string' && rpo !== '0') ||
       // The host that was the preferred standby goes on to hold replicas.
-      (!hasStandby && (partsOf(stated, isNear).standby ?? []).length > 0),
-    standby: rpo === '0' || rpo === null || hasStandby !== isSynchronous(before) || near.length > 0,
+      (!hasStandby && namesStandby),
+    standby:
+      rpo === '0' ||
+      rpo === null ||
+      hasStandby !== isSynchronous(before) ||
+      near.length > 0 ||
+      // A target that stayed would get replicas again once the VM has left this site.
+      (replicas === null && namesStandby),
     backups: 'backups' in patch,
   }
   return (Object.keys(isTouched) as Kind[]).filter((kind) => isTouched[kind])

@@ -51,6 +51,13 @@ test("a VM with a nightly backup gets its site's replicas, and takes them along 
   t.like(mesh.shown().protect, { replicas: ['aa'], rpo: '30s', backups: [NIGHTLY] })
 })
 
+test('--no-replicas leaves no target in a rule that inherits, not even one in the own site', async (t) => {
+  const mesh = new Sites()
+  await mesh.type('vm protect db --rpo 0 --replica aa --detach --yes')
+  await mesh.type('vm protect db --no-replicas --detach --yes')
+  t.deepEqual(mesh.shown().protect, { rpo: '0' })
+})
+
 test('a flag adds or ends one kind of protection, and leaves the others', async (t) => {
   const mesh = new Sites()
   await mesh.type('vm backup db --to /nas --plain --every 1d')
