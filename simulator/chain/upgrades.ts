@@ -37,7 +37,9 @@ export async function upgradeHosts(
 export async function endUpgrades({ flag, shops, terminals }: Chain): Promise<void> {
   const hosts = shops.cluster.hosts.filter((host) => !shops.dead.has(host))
   for (const { upgrades } of hosts) if (upgrades) upgrades.isFrozen = true
-  const isInTrial = ({ upgrades }: SimHost): boolean => upgrades?.record.trial !== undefined
+  // A `peer remove` that is still in progress may take a host away during its trial.
+  const isInTrial = (host: SimHost): boolean =>
+    !shops.dead.has(host) && host.upgrades?.record.trial !== undefined
   for (let leftMs = TRIALS_MS; leftMs > 0 && hosts.some(isInTrial); leftMs -= 1_000) {
     // A `peer sleep` that was still in progress may have switched a host off before its turn to restart. Only a rollout
     // that goes on wakes its hosts, so this host is switched on like those that slept when the week ended.
