@@ -12,13 +12,14 @@ const LIMIT_MS = 15 * 60_000
 /** The words that find a page with the controls to press there, its heading, and the titles of its buttons. */
 type Page = readonly [way: string, heading: RegExp, offers: string]
 
-const COMMON_PAGES: readonly Page[] = [
+/** `history` is what the row History offers, which depends on whether the VM has a schedule by then. */
+const commonPages = (history: string): Page[] => [
   ['Overview', /^Overview/, 'Create'],
   ['VMs > Select hill/till', /^VMs/, 'Create, Power, Move, Protect'],
   [
     'hill/till > Protection',
     /^till/,
-    'Console, Snapshot, Move, Power, More, Clone, Rename, Delete, List files, Restore as a new VM, Restore, Edit, Turn off, Add',
+    `Console, Snapshot, Move, Power, More, Clone, Rename, Delete, List files, Restore as a new VM, Restore, ${history}, Add`,
   ],
   ['hill', /^hill/, ''],
   ['Backups', /^Backups/, ''],
@@ -115,7 +116,7 @@ ava.after.always(async () => {
 test('an operator of another site is offered nothing that would be refused', async (t) => {
   await logIn('anna', '--site hill')
   await checkOffers(t, 'of-site', [
-    ...COMMON_PAGES,
+    ...commonPages('Edit'),
     ['hill/mast', /^mast/, 'Drain'],
     ['Images', /^Images/, 'Copies, Create a volume'],
     ['Networks', /^Networks/, ''],
@@ -144,7 +145,7 @@ test('the forms of an operator of a site stay within that site', async (t) => {
 test('an operator of a project is offered nothing that would be refused', async (t) => {
   await logIn('ben', '--project retail')
   await checkOffers(t, 'of-project', [
-    ...COMMON_PAGES,
+    ...commonPages('Edit, Turn off'),
     ['hill/mast', /^mast/, ''],
     ['Images', /^Images/, 'Download, Upload a file, Copies, Create a volume'],
     ['Networks', /^Networks/, 'Create a network'],
