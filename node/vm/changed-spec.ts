@@ -12,6 +12,8 @@ import { vmSpec } from './spec-checks.ts'
 import type { VmSpec } from './spec.ts'
 import { isEmpty } from './placement-rules.ts'
 import { whyNotChanged } from './hardware.ts'
+import { keepingKernel } from './kernel-disc.ts'
+import { isSmallVm } from './runtimes.ts'
 
 export type Changes = Readonly<Record<string, unknown>>
 
@@ -138,7 +140,9 @@ export function restoredSpec(present: VmSpec, earlier: VmSpec): VmSpec {
   // The present `devices` stay, because the earlier devices may belong to another VM or be on another host.
   const stays = (key: string): boolean => AT_ONCE.has(key) || key === 'devices'
   const kept = Object.entries(present).filter(([key]) => stays(key))
-  return Object.fromEntries([...Object.entries(earlier).filter(([key]) => !stays(key)), ...kept]) as VmSpec
+  const restored = Object.fromEntries([...Object.entries(earlier).filter(([key]) => !stays(key)), ...kept])
+  // A point lacks the kernel if it was made while the change to `isolation: vm` waited for the next start.
+  return isSmallVm(earlier) ? keepingKernel(present, restored as VmSpec) : (restored as VmSpec)
 }
 
 export function merge(target: unknown, patch: unknown): unknown {
