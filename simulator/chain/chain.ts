@@ -245,7 +245,7 @@ export class Chain {
     const host = this.shops.cluster.host(name.split('/').at(-1) ?? '')
     this.shops.dead.add(host)
     this.shops.away.set(host, this.shops.world.nowMs)
-    if (host.running) host.cutPower()
+    if (host.running || host.upgrades?.hasPowerInTrial === true) host.cutPower()
   }
 }
 
