@@ -74,10 +74,10 @@ test.serial(
     )
     t.regex(await said('vm forward front 80 --stdio', 'GET / HTTP/1.0\r\n\r\n'), /front\n$/)
     t.regex(await said('vm forward front 81 --stdio'), /connection refused/)
-    t.like(await sites.mesh.godwit(sites.peer('quay'), ['vm', 'exec', 'front', '--', 'absent']), {
+    t.like(await sites.mesh.godwit(sites.peer('quay'), ['vm', 'exec', 'town/front', '--', 'absent']), {
       code: 127,
     })
-    await sites.godwit('quay', 'vm restart front')
+    await sites.godwit('quay', 'vm restart town/front')
     await says('vm logs front', /serves.*stopped.*serves/s)
     await sites.godwit('tower', 'vm delete front --yes')
   },
@@ -105,7 +105,7 @@ test.serial(
       'web --nic shop,rate=10Mbit --volume data:/var/lib/app --env GREETING=you --health http:80/ --health-interval 1s',
     )
     await run('db --nic shop')
-    await reaches('db', 'web')
+    await reaches('town/db', 'web')
     t.is(
       await inside('web', `${FETCH} www.example.test; cat /sys/class/net/eth0/mtu; touch /dev/shm/same`),
       '11.0.1.10\n1300',
@@ -116,7 +116,7 @@ test.serial(
     await sites.mesh.kill(sites.peer('tower'))
     await sh(`${router}; kill -9 $(pid holder) $(pid dns) $(pid dhcp)`)
     await sites.mesh.up(sites.peer('tower'))
-    await reaches('db', 'web')
+    await reaches('town/db', 'web')
     t.is(await inside('web', 'ls /dev/shm'), 'same')
   },
 )
@@ -126,12 +126,12 @@ test.serial('it goes back to a snapshot, and moves with its volume, its address 
   await inside('web', 'echo one >/var/lib/app/rows')
   await sites.godwit('quay', 'vm snapshot create web first')
   await inside('web', 'echo two >>/var/lib/app/rows')
-  await sites.godwit('quay', 'vm snapshot restore web first --yes')
+  await sites.godwit('quay', 'vm snapshot restore town/web first --yes')
   await inside('web', 'echo three >>/var/lib/app/rows')
   await sites.godwit('quay', 'vm move web --to quay')
   t.is(await inside('web', 'cat /var/lib/app/rows'), 'one\nthree')
   t.is(await sites.addressOf('web'), address)
-  await reaches('db', 'web')
+  await reaches('town/db', 'web')
   await says('vm logs web', /serves you.*stopped.*serves you/s)
 })
 
@@ -148,7 +148,7 @@ test.serial('a system keeps its addresses after a reboot', async (t) => {
     await inside('system', 'hostname -I; getent hosts system.internal'),
     /^192\.0\.2\.8 (10\.77\.\S+) \n\1 /,
   )
-  await sites.godwit('quay', 'vm delete system --yes')
+  await sites.godwit('quay', 'vm delete town/system --yes')
 })
 
 test.serial('a command that fails is shown and started again, and one that is done stays off', async (t) => {
@@ -165,7 +165,7 @@ test.serial('it is paused while the disk of its host is nearly full', async (t) 
   await sh(`fallocate -l $(($(df -m --output=avail ${dirname(filler)} | tail -1) - 100))M ${filler}`)
   await says('vm show db', /paused.*full/s)
   await sh(`rm ${filler}`)
-  await reaches('db', 'web')
+  await reaches('town/db', 'web')
   t.pass()
 })
 
