@@ -137,10 +137,10 @@ test.serial('it moves to another site', async (t) => {
 test.serial('it becomes a small VM', async (t) => {
   t.timeout(TEST_MS)
   await sites.makeKernel('quay')
-  await typed('vm set db --isolation vm')
-  await typed('vm restart db')
+  await typed('vm set harbour/db --isolation vm')
+  await typed('vm restart harbour/db')
   await lostNothing(t)
-  t.regex(await typed('vm exec db -- uname -r'), /cloud/)
+  t.regex(await typed('vm exec harbour/db -- uname -r'), /cloud/)
 })
 
 test.serial('it moves live to a site that has no kernel, and the connection lasts', async (t) => {

@@ -26,7 +26,7 @@ const says = (line: string, pattern: RegExp): Promise<void> =>
 
 /** Once it has booted. */
 async function inApp(line: string): Promise<string> {
-  await says('vm exec app -- echo up', /up/)
+  await until('app to answer', async () => /up/.test((await sites.inGuest('app', 'echo up')).out))
   const { err, out } = await sites.inGuest('app', line)
   return (out + err).trim()
 }
@@ -60,8 +60,11 @@ test.before(async (t) => {
 })
 test.afterEach.always(async (t) => {
   if (!t.passed) t.log((await tried('vm logs app')).out, (await tried('vm list -o wide')).out)
-  await tried('vm stop app --kill')
-  await tried('vm delete app --yes')
+  // Some tests leave it at the other site.
+  for (const name of ['town/app', 'harbour/app']) {
+    await tried(`vm stop ${name} --kill`)
+    await tried(`vm delete ${name} --yes`)
+  }
 })
 test.after.always(() => sites.close())
 

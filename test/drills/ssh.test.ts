@@ -73,7 +73,7 @@ for (const [vm, nic] of Object.entries({ plain: 'user', bridged: 'bridge=br0', r
       t.like(await open, { code: 255, out: 'in\n' })
       t.is((await sites.godwit('quay', ssh(vm, 'yes', 'echo known'))).out, 'known\n')
     }
-    await sites.godwit('tower', `vm stop ${vm} --kill`)
+    await sites.godwit('tower', `vm stop ${vm === 'bridged' ? 'harbour' : 'hill'}/${vm} --kill`)
     t.regex((await atLaptop(`--peer tower vm ssh ${vm}`)).err, /the VM is off/)
   })
 

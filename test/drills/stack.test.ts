@@ -51,6 +51,7 @@ file_put_contents("receipt-$count.txt", "sale $count"); echo $count;`,
 
 let sites: Sites
 let sold = 0
+let site = 'town'
 const file = (name: string): string => join(sites.mesh.folder, 'shop', name)
 const tried = (line: string): Promise<Ran> =>
   sites.mesh.godwit(sites.peer('tower'), line.split(' '), { limitMs: TEST_MS })
@@ -72,7 +73,7 @@ async function servesAll(t: ExecutionContext): Promise<void> {
     execFileSync('md5sum', { input: FILES['html/logo.bin'] }).toString(),
   )
   for (let sale = 1; sale <= sold; sale++) t.is(await fetched(`receipt-${sale}.txt`), `sale ${sale}`)
-  t.is(await typed('vm exec shop-app --sidecar web -- cat /etc/tls.key'), FILES['tls.key'])
+  t.is(await typed(`vm exec ${site}/shop-app --sidecar web -- cat /etc/tls.key`), FILES['tls.key'])
 }
 
 const step = (title: string, run: (t: ExecutionContext) => Promise<unknown>): void =>
@@ -142,6 +143,7 @@ step('it is deleted, and comes back from its backup to its port and its files', 
 
 step('it moves to another site', async (t) => {
   await typed('vm move shop-app --to quay --yes')
+  site = 'harbour'
   await typed(`vm cp shop-app:/var/www/html ${file('out')}`)
   t.deepEqual(readFileSync(file('out/logo.bin')), FILES['html/logo.bin'])
   t.is(statSync(file('out/logo.bin')).uid, 0)

@@ -41,7 +41,7 @@ test('a volume goes from holder to holder, through a kill, a drain and a live mo
   await deletion
   await until('a free volume', async () => (await shown()).state === 'free')
   await typed('image prune --force --yes', spar)
-  t.regex((await run('peer remove spar --yes', heron)).err, /volume data has its data on spar/)
+  t.regex((await run('peer remove harbour/spar --yes', heron)).err, /volume data has its data on spar/)
   await typed('peer drain spar --move-vms')
   t.like(await shown(), { host: 'crane' })
   await typed('peer drain spar --undo')
@@ -54,7 +54,7 @@ test('a volume goes from holder to holder, through a kill, a drain and a live mo
   await typed('vm set two --remove-volume data --add-disk guest', heron)
   t.regex((await run('vm move two --to crane', heron)).err, /data is free once two has stopped/)
   t.like(await shown('hill/data'), { state: 'detaching', sizeBytes: 96 * 1024 ** 2 })
-  await typed('vm restart two --kill')
+  await typed('vm restart hill/two --kill')
   await holder('three', heron)
   t.log((await typed('volume list -o wide')).out)
 })
