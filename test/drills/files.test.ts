@@ -71,7 +71,7 @@ test.serial('files are applied at a follower, also to a site that is limited or 
     'shops/more.yaml',
     'policy: harbour\neven: true\n---\nvm: db\nsite: hill\nmemory: 32\ndisks: [{ image: debian-12 }]',
   )
-  t.regex(await type(heron, 'apply -f shops', 7), /policy harbour: updated.*vm hill\/db: unreachable/s)
+  t.regex(await type(heron, 'apply -f shops --yes', 7), /policy harbour: updated.*vm hill\/db: unreachable/s)
   await mesh.up(mast)
   await until('its leader', async () =>
     (await mesh.ask<GroupView[]>(mast, 'raft.list')).every(({ leader }) => leader !== ''),
