@@ -22,7 +22,7 @@ longSerial('early starts and copies of images need all peers upgraded', async (t
   const pin = 'image pin hill/guest --copies 2'
   for (const [line, feature] of [
     [create, /early starts/],
-    ['token create --replaces old --early', /early starts/],
+    ['token create --replaces hill/old --early', /early starts/],
     [pin, /copies of images/],
   ] as const) {
     const { code, err } = await type(line)

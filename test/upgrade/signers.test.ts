@@ -22,7 +22,7 @@ longSerial('an older peer is told why it is refused, and a newer one signs', asy
   await sites.godwit('quay', 'vm create web --image small --memory 128MiB --no-start')
   await until('the VM to be known', async () => (await sites.godwit('tower', 'vm list')).out.includes('web'))
   t.regex((await mesh.godwit(old, ['vm', 'start', 'web'])).err, /site harbour names signers/)
-  const stop = `vm stop web --sign-with ${key}`.split(' ')
+  const stop = `vm stop harbour/web --sign-with ${key}`.split(' ')
   // Each has joined at a third peer, and may not be connected to the other yet.
   await until(
     'a signed command',
