@@ -183,6 +183,7 @@ export class Node {
       moves: guests.moves,
       points: guests.points,
       backupTurns: guests.backupTurns,
+      findings: guests.findings,
       volumes: guests.volumes,
       pairs: guests.pairs,
       health: guests.health,

@@ -71,6 +71,7 @@ const PARAMETERS = {
   // These codes concern fleets and refused requests.
   'outside-fleet': {},
   unproven: {},
+  'boot-unseen': {},
   'spec-outdated': {},
   'spec-busy': {},
   'bad-disk': {},

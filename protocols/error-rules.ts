@@ -267,6 +267,18 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `the backup of ${f.vm} was started, but ${f.why}`,
     next: (f) => `godwit backup restore REPOSITORY ${f.vm} --as NAME, to look at it`,
   },
+  BOOT_NOT_SEEN: {
+    retry: false,
+    exit: 1,
+    say: (f) => `${f.vm} was restored, boot not seen: its guest has run, but has given no sign of life`,
+    next: () => "install QEMU's guest agent in the guest, and repeat this with a new backup or replica",
+  },
+  BOOT_FAILED: {
+    retry: false,
+    exit: 1,
+    say: (f) => `${f.vm} does not boot: ${f.why}`,
+    next: (f) => `godwit vm logs ${f.vm}`,
+  },
   NO_FILE: {
     retry: false,
     exit: 8,
@@ -515,11 +527,14 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 1,
     say(f) {
+      if (f.lacksInodes === true)
+        return `the file system of ${f.path} has run out of inodes, so no file can be created`
       if (f.vm === undefined) return `the disk of ${f.path} is full${later(f.pending)}`
       if (f.isAtDestination === true) return `${f.vm} cannot move to ${f.host}, whose disk is full`
       return `${f.vm} cannot leave ${f.host}: a move first stores what its guest has written, and the disk of ${f.path} is full`
     },
     next(f) {
+      if (f.lacksInodes === true) return 'df --inodes, and delete the many small files that use them up'
       if (f.isUserFile === true) return 'free space on that disk, or name a file on another disk'
       return f.vm === undefined
         ? 'godwit image prune --dry-run. If not even 16 MiB are free, delete other files on that disk first'
@@ -941,7 +956,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: false,
     exit: 1,
     say: (f) => `the rollout of fleet ${f.fleet} has stopped: ${f.why}`,
-    next: (f) => `godwit fleet status ${f.fleet}`,
+    next: (f) => f.next ?? `godwit fleet status ${f.fleet}`,
   },
   SUBNET_IN_USE: {
     retry: false,

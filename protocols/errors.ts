@@ -54,6 +54,8 @@ export type Failure =
   | { code: 'BACKUP_KEY'; place: string; isWrong: boolean }
   | { code: 'BACKUP_DAMAGED'; place: string; why: string }
   | { code: 'DRILL_FAILED'; vm: string; why: string }
+  | { code: 'BOOT_NOT_SEEN'; vm: string }
+  | { code: 'BOOT_FAILED'; vm: string; why: string }
   /** `leftMs` is absent while the speed of the download is unknown, or nothing arrives. */
   | { code: 'VM_INCOMPLETE'; vm: string; missingBytes: number; leftMs?: number }
   /** `which` completes the sentence "the VM has no recovery point …". */
@@ -112,6 +114,8 @@ export type Failure =
       /** Whether the full disk is that of a move's destination. */
       isAtDestination?: boolean
       isUserFile?: boolean
+      /** Whether the file system lacks inodes, whatever space it has. */
+      lacksInodes?: boolean
     }
   | { code: 'IO'; path: string; why: string; pending?: boolean }
   /**
@@ -265,7 +269,7 @@ export type Failure =
   | { code: 'FLEET_CHANGED'; fleet: string }
   | { code: 'HOST_FLEET_EXISTS'; fleet: string }
   | { code: 'NO_ROLLOUT'; fleet: string }
-  | { code: 'ROLLOUT_ENDED'; fleet: string; why: string }
+  | { code: 'ROLLOUT_ENDED'; fleet: string; why: string; next?: string }
   // Networks
   /** `name` is the network, or the interface of `host`, that has the overlapping subnet. */
   | { code: 'SUBNET_IN_USE'; subnet: string; other: string; name: string; host?: string }

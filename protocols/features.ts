@@ -92,6 +92,7 @@ export const IMAGE_COPIES = 43
 export const EARLY_STARTS = 44
 export const SITE_FAILOVER = 45
 export const SAFE_DEFAULTS = 46
+export const SIGNS_OF_LIFE = 47
 
 /** All features, in the order of their levels. docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -406,6 +407,12 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'a token without a choice of trust founds a limited site; the tokens of an operator end with its rights; field `vm` of `site-give-up`; keys `inherit` and `without` of `protect` in a spec; command `vm-bar` and field `bars` of the mesh group; field `got` of a member of a fleet; the VMs that a spare has dropped; the former volumes of a recovered site; field `isReplaced` of `peer-remove`',
     until: 'the rules of level 45 apply',
+  },
+  {
+    level: SIGNS_OF_LIFE,
+    name: 'signs of life',
+    gates: "field `sign` of a fleet's member",
+    until: 'a rollout goes on although the new guest gives no sign of life',
   },
 ]
 

@@ -626,6 +626,10 @@ export const DELTA_EXTENTS_MAX = 262_144
 export const REPLICA_TARGETS_MAX = 4
 /** The most sites from which one VM can be evacuated or recovered in a row, and still return to each of them. */
 export const FORMER_HOMES_MAX = 4
+/** The most findings that a peer keeps about one VM's backups: a backup, a drill, and a verification for each repository. */
+export const BACKUP_FINDINGS_MAX = 8
+/** The most VMs about whose backups a peer keeps findings. Each costs a request a minute. */
+export const FINDING_VMS_MAX = 1_024
 /** The most replicas of one VM that a holder accepts, which is half of POINTS_LISTED_MAX. */
 export const REPLICAS_KEPT_MAX = 32_768
 /** A backup repository that answers no request for this long is reported. A disk that sleeps wakes up sooner. */

@@ -7,6 +7,7 @@ import type { Engine } from '../protocols/move/messages.ts'
 import type { Abilities } from '../protocols/telemetry/messages.ts'
 import type { Transport } from '../protocols/transport.ts'
 import type { SimDisks } from './disks.ts'
+import type { Life } from '../node/vm/boot-trial.ts'
 import { simGuestAccess } from './guest-access.ts'
 import { simGuestTransfer } from './guest-transfer.ts'
 import type { SimHypervisor } from './hypervisor.ts'
@@ -20,6 +21,7 @@ type Host = {
   readonly abilities: Abilities | undefined
   readonly closedBridges: readonly string[]
   readonly failing: ReadonlySet<string>
+  readonly lifeOf: (vm: string) => Partial<Life>
 }
 
 export function simDriver(world: World, host: Host, transport: Transport): Driver {
@@ -28,6 +30,7 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
     world,
     () => host.hypervisor,
     ({ id }, check) => host.failing.has(check) || disks.isBroken(id),
+    ({ id }) => host.lifeOf(id),
   )
   return {
     guests: hypervisor,

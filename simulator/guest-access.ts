@@ -1,15 +1,19 @@
 /** A fake of access to guests: a console that echoes its input, a shell, and the logs of the simulated hypervisor. */
 import type { ConsoleWire, GuestPort, GuestVm } from '../node/drivers/guest-port.ts'
+import type { Life } from '../node/vm/boot-trial.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
 import type { SimHypervisor } from './hypervisor.ts'
 import type { World } from './world.ts'
 
 const TURN_MS = 1
+/** A real look at a guest waits this long for its agent. */
+const NO_AGENT_MS = 3_000
 
 export function simGuestAccess(
   world: World,
   hypervisor: () => SimHypervisor,
   fails: (vm: GuestVm, check: string) => boolean,
+  lifeOf: (vm: GuestVm) => Partial<Life>,
 ): GuestPort {
   const soon = (run: () => void): void => void world.after(TURN_MS, run)
   const refuse = ({ name: vm }: GuestVm, what: 'screen', done: Done<never>): void =>
@@ -42,6 +46,12 @@ export function simGuestAccess(
       soon(() =>
         done(failed({ code: 'GUEST_UNREACHABLE', vm, what: `port ${port}`, why: 'connection refused' })),
       ),
+    life: (vm, done) =>
+      void world.after(lifeOf(vm).sign === 'agent' ? TURN_MS : NO_AGENT_MS, () => {
+        const boot = hypervisor().bootOf(vm.id)
+        if (boot !== undefined) return done(ok({ boot, ...lifeOf(vm) }))
+        done(failed({ code: 'GUEST_UNREACHABLE', vm: vm.name, what: 'agent', why: 'off' }))
+      }),
     addresses: (_vm, _macs, done) => soon(() => done(ok([]))),
     log: (vm, _after, done) =>
       hypervisor().serialLog(vm, 1_000, (outcome) =>

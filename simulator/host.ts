@@ -3,6 +3,8 @@
  * the product's own (`Node`), on fakes of its ports.
  */
 import { wallTimeIn } from '../node/base/config/wall-time.ts'
+import type { AlertTarget } from '../node/observation/alerts/target.ts'
+import type { Life as GuestLife } from '../node/vm/boot-trial.ts'
 import type { MarkPort } from '../node/cluster/data-folder/binding.ts'
 import { confirmOps, vmsToConfirm } from '../node/cluster/data-folder/unconfirmed-vms.ts'
 import type { FoundMark } from '../node/cluster/data-folder/binding-check.ts'
@@ -129,6 +131,10 @@ export class SimHost {
   closedBridges: readonly string[] = []
   /** Checks (node/drivers/guest-access/checks.ts) that fail in guests on this host. */
   readonly failing = new Set<string>()
+  /** Where the peer sends alerts, from its next start on. */
+  alertTargets: readonly AlertTarget[] | undefined
+  /** What a look at a running guest of this host finds. */
+  lifeOf: (vm: string) => Partial<GuestLife> = () => ({ sign: 'agent' })
   /** The host's support for upgrades, or undefined if its configuration has no `upgrade.signers`. */
   upgrades: SimUpgrades | undefined
   /** The hardware checks that fail on this host. */
@@ -222,8 +228,11 @@ export class SimHost {
         signers: this.signers,
         operatorPort: 4713,
         http: { url: '', tokens: 'required', problem: () => '' },
+        ...(this.alertTargets && {
+          alerts: { diskFullDays: 3, vmStarts: 3, lostMinutes: 5, clockMinutes: 2 },
+        }),
       },
-      this.#ports(),
+      { ...this.#ports(), ...(this.alertTargets && { alertTargets: this.alertTargets }) },
     )
     this.isServing = false
     this.node.start(() => {

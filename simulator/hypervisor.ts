@@ -75,6 +75,7 @@ type Guest = {
   arrived: string | undefined
   /** The time at which the guest has booted and begins to increment its counter. */
   bootedMs: number
+  resets?: number
   /** The value of the simulated guest's counter that was on its disk when the guest booted. */
   base: number
   hangs: boolean
@@ -492,12 +493,19 @@ export class SimHypervisor implements Guests {
     this.#tell(guest, { kind: 'changed', machine: describe(guest) })
   }
 
+  /** Names the present boot of a guest, or returns undefined if the VM has no guest. */
+  bootOf(vm: VmId): string | undefined {
+    const guest = this.host.guests.get(vm)
+    return guest && `${guest.pid} ${guest.resets ?? 0}`
+  }
+
   reset(vm: VmId, done: Done<void>): void {
     this.#command(vm, 'reset', done, (guest) => {
       if (guest.paused === 'asleep') this.#continue(guest)
       guest.unacknowledged.length = 0
       this.#stopCounting(guest, false)
       this.#startCounting(guest)
+      guest.resets = (guest.resets ?? 0) + 1
       this.#world.record(`${this.#name}: ${vm} is reset`)
     })
   }

@@ -90,6 +90,10 @@ export const KEYSPACE = {
     prefix: 'salvaged/',
     what: 'kept disks whose volumes this host has given back to a recovered log',
   },
+  finding: {
+    prefix: 'finding/',
+    what: "what this peer's backups, verifications and drills have found wrong",
+  },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   incomplete: {
     prefix: 'incomplete/',

@@ -31,7 +31,9 @@ const fileShape = record({
   data: bytes(SNAPSHOT_BYTES_MAX),
 })
 export type SnapshotFile = Of<typeof fileShape>
-const body = codec('snapshot file', fileShape, SNAPSHOT_BYTES_MAX + CONFIGURATION_BYTES_MAX + 1_024)
+const BODY_BYTES_MAX = SNAPSHOT_BYTES_MAX + CONFIGURATION_BYTES_MAX + 1_024
+export const SNAPSHOT_FILE_BYTES_MAX = HEAD + BODY_BYTES_MAX
+const body = codec('snapshot file', fileShape, BODY_BYTES_MAX)
 
 export function encodeSnapshotFile(file: SnapshotFile): Uint8Array {
   const rest = body.encode(file)

@@ -1,5 +1,14 @@
 /** Finds the control socket and the data folder. Loads the configuration code only if a file may name them. */
-import { accessSync, chmodSync, constants, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import {
+  accessSync,
+  chmodSync,
+  constants,
+  existsSync,
+  readFileSync,
+  type Stats,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import {
   defaultConfigFile,
@@ -74,11 +83,14 @@ function mayMoveSocket(file: string): boolean {
   try {
     // NUL bytes and backslashes match too, because UTF-16 or escapes could hide `socket` or `dataDir` in the
     // configuration file.
-    return /socket|dataDir|\0|\\/i.test(readFileSync(file, 'latin1'))
+    return !isSmallFile(statSync(file)) || /socket|dataDir|\0|\\/i.test(readFileSync(file, 'latin1'))
   } catch {
     return true
   }
 }
+
+/** Anything else, such as a device or a disk image, is left to the parser, which reads only up to its limit. */
+const isSmallFile = (stats: Stats): boolean => stats.isFile() && stats.size <= 1024 * 1024
 
 /**
  * Finds the running peer without parsing its configuration file, if the file sets `dataDir` on a plain line and no
@@ -89,7 +101,7 @@ function runningPeerOf(file: string): PeerLocation | undefined {
   try {
     const stats = statSync(file)
     // A pipe is not read here, because it can be read only once.
-    const text = stats.isFile() ? readFileSync(file, 'utf8').replaceAll(/^\s*#.*$/gm, '') : ''
+    const text = isSmallFile(stats) ? readFileSync(file, 'utf8').replaceAll(/^\s*#.*$/gm, '') : ''
     const [line = '', , folder] = /^dataDir: +(["']?)([\w./-]+)\1(?: +#.*)? *$/m.exec(text) ?? []
     if (folder === undefined || /\bsocket|dataDir|\\/.test(text.replace(line, ''))) return undefined
     const dataDir = resolve(dirname(file), folder)

@@ -285,6 +285,7 @@ function routedAccess(drivers: Drivers): GuestPort {
     hasEarlierLog: (vm, done) => consoleOf(vm).hasEarlierLog(vm, done),
     run: (vm, ...rest) => healthOf(vm.id).run(vm, ...rest),
     addresses: (vm, ...rest) => healthOf(vm.id).addresses(vm, ...rest),
+    life: (vm, done) => healthOf(vm.id).life(vm, done),
     connect: (vm, ...rest) => healthOf(vm.id).connect(vm, ...rest),
     dial: (vm, ...rest) => healthOf(vm.id).dial(vm, ...rest),
   }
@@ -313,6 +314,8 @@ const NO_CONSOLE: GuestConsole = {
 const NO_HEALTH: GuestHealth = {
   run: lacking('a command in the guest'),
   addresses: lacking('a list of addresses'),
+  // A driver program's report that a workload runs says nothing about the system inside.
+  life: (_vm, done) => done(ok({ boot: '' })),
   dial: lacking('a connection'),
   connect: lacking('a check of a port'),
 }

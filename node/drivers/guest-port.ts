@@ -1,6 +1,7 @@
 /** The interfaces of a driver (driver.ts) for accessing its guests: consoles, logs, commands and connections. */
 import type { VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
+import type { Life } from '../vm/boot-trial.ts'
 
 /** Identifies a guest. `name` is used only in error messages. */
 export type GuestVm = { readonly id: VmId; readonly name: string }
@@ -120,6 +121,8 @@ export type GuestHealth = {
    * neighbour table.
    */
   addresses(vm: GuestVm, macs: readonly string[], done: Done<GuestAddress[]>): void
+  /** Looks for a sign of life of a running guest. It takes a few seconds if there is none. */
+  life(vm: GuestVm, done: Done<Life>): void
   /** Checks that a guest's server accepts a connection, which is closed at once. */
   connect(vm: GuestVm, server: ServerAddress, timeoutMs: number, done: Done<void>): void
   /** Opens a TCP connection that the guest has accepted. The socket is destroyed when the guest ends or moves away. */

@@ -41,7 +41,8 @@ export const FEATURES = {
   backups: {
     load: () => import('./backups/feature.ts'),
     answers: ['backup'],
-    isUsed: ({ points, vms }) => vms.grants().some((grant) => points.ruleOf(grant).backups?.length),
+    isUsed: ({ findings, points, vms }) =>
+      findings.vms().length > 0 || vms.grants().some((grant) => points.ruleOf(grant).backups?.length),
     resumes: ['backup-restore'],
   },
   balance: {

@@ -98,6 +98,12 @@ const rows = {
     OF_VM,
     '1 while the health checks of a VM succeed, 0 while it starts or is unhealthy.',
   ),
+  godwit_vm_host_loss_seconds: gauge(
+    'seconds',
+    OF_VM,
+    'Writes that a VM would lose with its host. +Inf means the whole VM, and no value means unknown.',
+  ),
+  godwit_vm_site_loss_seconds: gauge('seconds', OF_VM, 'The same for the loss of its site.'),
   godwit_vm_replica_age_seconds: gauge(
     'seconds',
     OF_VM,

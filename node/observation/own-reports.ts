@@ -40,7 +40,7 @@ import { joinLinks, type SiteLink } from './link-meter.ts'
 import type { SiteTraffic } from './site-traffic.ts'
 import type { RouterFault, Routers } from '../drivers/network/router.ts'
 import { percentComplete } from '../vm/incomplete.ts'
-import { type IncompleteMark, marksOf, type VmMarks } from '../vm/vm-marks.ts'
+import { type ConfirmedCopy, type IncompleteMark, marksOf, type VmMarks } from '../vm/vm-marks.ts'
 import { DISK_ALARMS } from './history/disk-trend.ts'
 import { fleetReports } from '../state/site-fleets.ts'
 import { inProject, projectOf } from '../state/projects.ts'
@@ -284,6 +284,8 @@ const PROGRESS_STEP_PERCENT = 5
  */
 function lastingFacts(this: Record<string, unknown>, key: string, value: unknown): unknown {
   if (key === 'safeAt' || key === 'image') return value !== undefined
+  if (key === 'copies')
+    return (value as ConfirmedCopy[] | undefined)?.map(({ holder, isCurrent }) => [holder, isCurrent])
   if (key === 'incomplete' && value !== undefined) {
     const mark = value as IncompleteMark
     const step = Math.floor(percentComplete(mark) / PROGRESS_STEP_PERCENT)

@@ -57,4 +57,9 @@ export class WriteCheck {
 }
 
 const faultOf = (failure: Failure | undefined): WriteFault | undefined =>
-  failure && { kind: failure.code === 'DISK_FULL' ? 'full' : 'failing', why: describeFailure(failure) }
+  failure && { kind: kindOf(failure), why: describeFailure(failure) }
+
+function kindOf(failure: Failure): WriteFault['kind'] {
+  if (failure.code !== 'DISK_FULL') return 'failing'
+  return failure.lacksInodes === true ? 'inodes' : 'full'
+}

@@ -42,6 +42,7 @@ import type { NodeConfig } from '../base/config/node-config.ts'
 import { contentOf } from '../../protocols/points.ts'
 import { Points } from '../features/points/host/points.ts'
 import { changesFor, sourcesIn } from '../vm/disk-slots.ts'
+import { peersNamed } from '../state/replica-targets.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import { takeoverMark } from '../vm/takeover.ts'
@@ -56,6 +57,7 @@ import { deviceMark } from '../reconcile/held-devices.ts'
 import { matches } from '../../protocols/rate/schedule.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 import { BackupTurns } from '../features/backups/backup-turns.ts'
+import { BackupFindings } from '../features/backups/findings.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
 import { beginEarly } from '../features/early-starts/begin.ts'
 import { startsEarly } from '../vm/record.ts'
@@ -89,6 +91,7 @@ export class Guests {
   readonly moves: Moves
   readonly points: Points
   readonly backupTurns: BackupTurns
+  readonly findings: BackupFindings
   readonly pairs: Pairs
   readonly volumes: HostVolumes
   readonly health: HealthWatcher
@@ -173,6 +176,7 @@ export class Guests {
       discard: (unused) => images.retention.discard(unused),
     })
     this.backupTurns = new BackupTurns(ports)
+    this.findings = new BackupFindings(ports.store)
     this.pairs = pairsOf(ports, {
       ...deps,
       self,
@@ -360,7 +364,8 @@ export class Guests {
       steer: (...args) => this.#deps.handOver().steer(...args),
       readyCards: (...args) => this.#deps.handOver().ready(...args),
       protectionOf: (vm) => ({
-        ...this.#pointMarksOf(vm),
+        ...this.#withBackups(vm, this.#pointMarksOf(vm)),
+        ...this.findings.marksOf(vm),
         ...this.backupTurns.marksOf(vm),
         ...deviceMark(vm, this.vms, this.#ports.drivers),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
@@ -421,6 +426,20 @@ export class Guests {
   #pointMarksOf(vm: VmId): VmMarks {
     const incomplete = this.#deps.images.retention.incomplete.markOf(this.#imagesUnder(vm))
     return incomplete === undefined ? this.points.marksOf(vm) : { incomplete }
+  }
+
+  /** Adds a VM's scheduled backups to its confirmed copies, unless a verification or a drill has put them in doubt. */
+  #withBackups(vm: VmId, marks: VmMarks): VmMarks {
+    const doubt = this.findings.marksOf(vm).backupFault?.kind
+    const backups = doubt === undefined || doubt === 'backup' ? this.backupTurns.newestOf(vm) : []
+    const { mesh } = this.#deps.agreement
+    const copies = backups.flatMap(({ atMs, rule: { to, via } }) =>
+      peersNamed(mesh.state, via, this.#identity.site).map(
+        (holder) =>
+          ({ kind: 'backup', holder, atMs, ...(!to.startsWith('/') && { isRemote: true }) }) as const,
+      ),
+    )
+    return copies.length === 0 ? marks : { ...marks, copies: [...(marks.copies ?? []), ...copies] }
   }
 
   /**

@@ -11,6 +11,7 @@ import { COPY_STATES } from '../../protocols/pairs.ts'
 import { TAKEOVER_KINDS } from '../../protocols/points.ts'
 import { HEALTH_STATES } from '../../protocols/health.ts'
 import { ROLES } from '../state/rights.ts'
+import { LOSS_KINDS } from '../vm/loss.ts'
 import { plainName } from '../vm/spec-devices.ts'
 import { choiceView } from './choice-view.ts'
 import { JOB_KINDS, type JobKind } from './job-kinds.ts'
@@ -85,7 +86,7 @@ export const peerView = z.object({
   writeFault: z
     .object({ kind: z.string(), why: z.string() })
     .optional()
-    .describe('why it cannot write to its data folder; the kind is failing, full or hanging'),
+    .describe('why it cannot write to its data folder; the kind is failing, full, hanging or inodes'),
   poolFault: z
     .object({
       pool: z.string(),
@@ -260,6 +261,16 @@ export const problemView = z.object({
   withSite,
 })
 
+const loss = z.object({
+  kind: z.enum(LOSS_KINDS),
+  at: z.string().optional().describe('the time of the state from which it would come back'),
+  from: z.enum(['standby', 'replica', 'backup']).optional(),
+  wasCurrent: z
+    .boolean()
+    .optional()
+    .describe("that copy had the VM's last state when its host last reported"),
+})
+
 export const vmView = z.object({
   id: z.string(),
   name: z.string(),
@@ -303,17 +314,36 @@ export const vmView = z.object({
     .string()
     .optional()
     .describe('time of its newest recovery point that a holder of its replicas has'),
+  copies: z
+    .array(
+      z.object({
+        kind: z.enum(['replica', 'backup']),
+        holder: z.string(),
+        atMs: z.number(),
+        isCurrent: z.boolean().optional(),
+        isRemote: z.boolean().optional(),
+      }),
+    )
+    .optional()
+    .describe('its newest replicas and scheduled backups, as its host last reported them'),
+  loss: z
+    .object({ host: loss, site: loss })
+    .optional()
+    .describe(
+      'what it would lose with its host, and with its site; backups that were made by hand do not count',
+    ),
   deleting: z.boolean().optional().describe('its deletion has begun'),
   backupFault: z
     .object({
-      kind: z.enum(['backup', 'drill']),
+      kind: z.enum(['backup', 'drill', 'verify']),
       why: z.string(),
       cause: causeView.optional(),
       to: z.string().optional(),
       via: z.string().optional(),
     })
     .optional()
-    .describe('its scheduled backups fail, or the last drill of one has'),
+    .describe('its last backup, verification or drill has failed'),
+  bootUnseen: z.boolean().optional().describe('its last drill has restored it, but has not seen it boot'),
   health: z
     .object({ state: z.enum(HEALTH_STATES), why: z.string(), restarts: z.number() })
     .optional()

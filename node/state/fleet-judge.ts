@@ -8,6 +8,7 @@
  *   all sites of the only wave are known to be away, or none exists        promote: waiting protects no other site
  *   fewer than 90 % of the wave's available sites have passed              wait; in the first wave also for all that have begun
  *   fewer than half of all opened sites have passed                        wait; in the last wave one is enough
+ *   in the first wave, no site that has passed has seen its guest boot     ask: an operator has to promote
  *   otherwise                                                              promote
  *
  * A site that is cut off, held, stopped or blocked is unavailable. Such a site counts neither as failed nor as passed.
@@ -30,7 +31,7 @@ export type JudgedSite = {
    * site may then have fallen silent in the middle of its update. Views show such a site as `cut-off`.
    */
   readonly contact: Contact | 'unknown'
-  readonly report: Pick<FleetReport, 'state' | 'target'> | undefined
+  readonly report: Pick<FleetReport, 'code' | 'state' | 'target'> | undefined
 }
 
 export type Rollout = {
@@ -45,8 +46,8 @@ export type Rollout = {
 }
 
 export type Verdict = {
-  /** The rollout's next step. `stall` means waiting for sites that are unavailable. */
-  readonly step: 'withdraw' | 'pause' | 'resume' | 'promote' | 'wait' | 'stall'
+  /** The rollout's next step. `stall` means waiting for sites that are unavailable, and `ask` for an operator. */
+  readonly step: 'withdraw' | 'pause' | 'resume' | 'promote' | 'wait' | 'stall' | 'ask'
   /** The sites that are the reason for the rollout's next step. */
   readonly sites: readonly string[]
 }
@@ -96,8 +97,11 @@ export function judge(rollout: Rollout, sites: readonly JudgedSite[]): Verdict {
   const busy = having(ofWave, 'pending', 'begun')
   if (having(ofWave, 'passed').length < 9 * busy.length || (wave === 1 && having(busy, 'begun').length > 0))
     return verdict('wait', busy)
-  if (having(opened, 'passed').length >= Math.max(1, wave === waves ? 0 : existing / 2))
-    return verdict('promote')
+  const passed = having(opened, 'passed')
+  if (passed.length >= Math.max(1, wave === waves ? 0 : existing / 2)) {
+    const isUnseen = wave === 1 && passed.every(({ report }) => report?.code === 'boot-unseen')
+    return isUnseen ? verdict('ask', passed) : verdict('promote')
+  }
   const late = having(opened, 'pending', 'begun')
   return late.length > 0
     ? verdict('wait', late)

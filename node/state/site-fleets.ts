@@ -4,7 +4,7 @@
  * since.
  */
 import { diskState } from '../../protocols/disk-state.ts'
-import { OWNED_FACTS, SAFE_DEFAULTS, TRANSITIONS } from '../../protocols/features.ts'
+import { OWNED_FACTS, SAFE_DEFAULTS, SIGNS_OF_LIFE, TRANSITIONS } from '../../protocols/features.ts'
 import { diskRevision, type FleetReport, fleetReport, revisionNumber } from '../../protocols/fleets.ts'
 import { imageId, name, type VmId, vmId } from '../../protocols/ids.ts'
 import {
@@ -98,6 +98,11 @@ export const member = record({
    * name that renewal (disk-labels.ts).
    */
   renewed: since(OWNED_FACTS, optional(text(26, 0))),
+  /**
+   * Set by an update that restarts the guest. `expected`: the old guest gave a sign of life, so the new one has to.
+   * `unknown`: the old guest gave none. `unseen`: neither did the new one, so the site cannot tell whether it works.
+   */
+  sign: since(SIGNS_OF_LIFE, optional(oneOf('expected', 'unknown', 'unseen'))),
 })
 export type Member = Of<typeof member>
 

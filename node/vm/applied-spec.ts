@@ -9,6 +9,7 @@
  */
 import { looksDerived } from './mac.ts'
 import { slotted, type SlottedDisk, type SpecDisk } from './disk-slots.ts'
+import type { SecretSources } from './secret-sources.ts'
 import { digestOf } from './spec-digest.ts'
 import { type NewSpec, unplaced, type VmSpec } from './spec.ts'
 import { keepingKernel } from './kernel-disc.ts'
@@ -53,6 +54,27 @@ export const appliedOf = (file: NewSpec, site: string | undefined): Applied =>
 
 export const isAppliedFor = ({ applied, name }: VmSpec, site: string): boolean =>
   applied?.['site'] === short([site, name])
+
+/**
+ * Records in a VM that a file has made the name which that file gives it, when the VM gets another name. The record
+ * includes the VM's id, because a clone takes `applied` along.
+ */
+export function notingRename(id: string, before: VmSpec, after: VmSpec): VmSpec {
+  if (after.applied === undefined || after.name === before.name) return after
+  return { ...after, applied: { renamed: short([id, before.name]), ...after.applied } }
+}
+
+/** Whether the file that has made the VM `id` gives it the name `name`, which it has lost since. */
+export const wasRenamedFrom = (id: string, spec: VmSpec, name: string): boolean =>
+  spec.name !== name && spec.applied?.['renamed'] === short([id, name])
+
+/** Returns the part of `applied` that stands for the versions of a file's secrets. It says nothing of their values. */
+export function appliedSecrets(secrets: SecretSources): Applied {
+  const versions = Object.entries(secrets).flatMap(([name, { version }]) =>
+    version === undefined ? [] : [`${name} ${version}`],
+  )
+  return versions.length === 0 ? {} : { secrets: short(versions.toSorted()) }
+}
 
 /** Returns the keys in which a file differs from the VM's spec, and the value that `applied` has after the changes. */
 export function compareSpecs(

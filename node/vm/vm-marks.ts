@@ -49,6 +49,17 @@ export type IncompleteMark = {
   readonly isFull?: boolean | undefined
 }
 
+/** The newest recovery point of a VM that a peer has confirmed to hold, or to have written into a repository. */
+export type ConfirmedCopy = {
+  readonly kind: 'replica' | 'backup'
+  readonly holder: string
+  readonly atMs: number
+  /** Whether the VM has been off since that point. */
+  readonly isCurrent?: boolean | undefined
+  /** Whether the copy is in a bucket, and so on no host. */
+  readonly isRemote?: boolean | undefined
+}
+
 export type VmMarks = {
   /** The cause of the VM's `why`. */
   readonly cause?: Cause | undefined
@@ -64,9 +75,10 @@ export type VmMarks = {
   /** A `LoopbackOpen`, or a code of a later release. */
   readonly loopbackOpen?: string | undefined
   readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
+  readonly bootUnseen?: boolean | undefined
   readonly backupFault?:
     | {
-        readonly kind: 'backup' | 'drill'
+        readonly kind: 'backup' | 'drill' | 'verify'
         readonly why: string
         readonly cause?: Cause | undefined
         readonly to?: string | undefined
@@ -74,6 +86,7 @@ export type VmMarks = {
       }
     | undefined
   readonly safeAt?: string | undefined
+  readonly copies?: readonly ConfirmedCopy[] | undefined
   readonly unprotected?:
     | { readonly kind: 'late' | 'paused'; readonly why: string; readonly cause?: Cause | undefined }
     | undefined
@@ -96,11 +109,13 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(vm?.loopbackOpen && { loopbackOpen: vm.loopbackOpen }),
     ...(runsWith && { runsWith }),
     ...(backupFault && { backupFault: withoutUnset(backupFault) }),
+    ...(vm?.bootUnseen && { bootUnseen: true }),
     ...(takeover && { takeover }),
     ...(health && { health }),
     ...(copy && { copy: withoutUnset(copy) }),
     ...(vm?.siteFailover && { siteFailover: withoutUnset(vm.siteFailover) }),
     ...(safeAt && { safeAt }),
+    ...(vm?.copies?.length && { copies: vm.copies.map(withoutUnset) }),
     ...(unprotected && { unprotected: withoutUnset(unprotected) }),
   }
 }

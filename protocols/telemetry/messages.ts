@@ -29,6 +29,7 @@ import {
   DEVICE_TEXT_MAX,
   HOST_DEVICES_MAX,
   HOST_POOLS_MAX,
+  REPLICA_TARGETS_MAX,
 } from '../limits.ts'
 import {
   boolean,
@@ -132,7 +133,7 @@ const routerFault = record({ network: text(64), why: text(400) })
 const unknownDisksFolder = clipped(400)
 
 /** Why a host cannot write to its data folder. `failing` includes a read-only file system and I/O errors. */
-const writeFault = record({ kind: known('failing', 'full', 'hanging'), why: clipped(400) })
+const writeFault = record({ kind: known('failing', 'full', 'hanging', 'inodes'), why: clipped(400) })
 
 /**
  * A host's first pool that is missing, or else its first full pool. `stops` names the affected VMs, and the chunk store
@@ -275,10 +276,25 @@ const vmMarks = {
   runsWith: optional(record({ cpus: integer(0, 65_536), memoryMiB: counter })),
   /** The time of the VM's newest recovery point that another peer holds, in ISO 8601 by the clock of the VM's host. */
   safeAt: optional(text(32)),
-  /** Set if the VM's scheduled backups are failing, or the last restore drill of a backup has failed. */
+  /** The VM's newest replica at each holder, and its newest scheduled backup in each repository (node/vm/loss.ts). */
+  copies: optional(
+    looseList(
+      record({
+        kind: known('backup', 'replica'),
+        holder: peerId,
+        atMs: counter,
+        isCurrent: optional(boolean),
+        isRemote: optional(boolean),
+      }),
+      2 * REPLICA_TARGETS_MAX,
+    ),
+  ),
+  /** Set if the last drill has restored the VM, but has not seen it boot. */
+  bootUnseen: optional(boolean),
+  /** Set if the VM's last backup, verification or restore drill has failed. */
   backupFault: optional(
     record({
-      kind: known('backup', 'drill'),
+      kind: known('backup', 'drill', 'verify'),
       why: clipped(UNPROTECTED_WHY_MAX),
       cause,
       to: optional(clipped(4_096)),

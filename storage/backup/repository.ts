@@ -9,6 +9,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { imageId, name as siteName } from '../../protocols/ids.ts'
 import { point } from '../../protocols/points.ts'
 import {
+  boolean,
   integer,
   list,
   matching,
@@ -74,8 +75,16 @@ export const backup = record({
 })
 export type Backup = Of<typeof backup>
 
-/** The result of a restore drill. `why` is the reason for its failure, or empty if it passed. */
-export const drill = record({ point: text(26), atMs: count, why: text(1_000, 0) })
+/**
+ * The result of a restore drill. `why` is the reason for its failure, or empty if it has not failed. `hasBooted` says
+ * that this drill or an earlier one has seen the VM's guest boot.
+ */
+export const drill = record({
+  point: text(26),
+  atMs: count,
+  why: text(1_000, 0),
+  hasBooted: optional(boolean),
+})
 export type Drill = Of<typeof drill>
 
 /**

@@ -16,7 +16,7 @@ export async function importGuest(
 ): Promise<void> {
   const { randomMiB = 2, seed = 1, obeys = false } = image
   const path = join(mesh.folder, `${name}.raw`)
-  await buildGuestImage(path, { bytes: 64 * MIB, randomBytes: randomMiB * MIB, seed, obeys })
+  await buildGuestImage(path, { bytes: 64 * MIB, randomBytes: randomMiB * MIB, seed, obeys, givesSign: true })
   await finished(mesh, peer, (await mesh.ask<{ job: string }>(peer, 'image.import', { name, path })).job)
 }
 

@@ -78,6 +78,7 @@ const IDLE_PEER: Uses = {
   'node/features/older-peers': 'a host of an older release may report at any time',
   'node/features/vms/{device-release,disk-labelling,work-completion}.ts': 'loops of every host',
   'node/features/volumes/views.ts': 'any answer may need the hint of a volume',
+  'node/features/backups/findings.ts': 'each report of a VM reads what was found wrong with its backups',
   'node/features/backups/backup-turns.ts': "each report of a VM reads its backup's fault",
   'node/features/mesh/{join-listener,operators,viewer-tokens}.ts': 'admits peers, operators and viewers',
   'node/features/{mesh/{metering,show,signers},vms/{automatic-failover,copy-view,list,site-failover-view}}.ts':

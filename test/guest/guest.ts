@@ -5,12 +5,14 @@
 import { createCipheriv } from 'node:crypto'
 import { open, type FileHandle } from 'node:fs/promises'
 import {
+  balloonSector,
   bootSector,
   type Busy,
   COUNTER_LBA,
   COUNTER_MAGIC,
   COUNTER_OFFSET,
   DATA_LBA,
+  SECOND_LBA,
   SECTOR_BYTES,
 } from './boot-sector.ts'
 import { uefiParts } from './uefi-program.ts'
@@ -35,6 +37,8 @@ export type GuestImage = {
   readonly isVersatile?: boolean
   /** It survives a timer interrupt that arrives twice, as under KVM in an emulated host. */
   readonly ownsTicks?: boolean
+  /** With the BIOS, it reports through its balloon, so that drills and rollouts see it boot. */
+  readonly givesSign?: boolean
   /** It counts once in so many ticks of the BIOS, which take 55 ms each. A slower guest costs less CPU. */
   readonly stepTicks?: number
 }
@@ -46,7 +50,9 @@ export async function buildGuestImage(path: string, image: GuestImage = GUEST_IM
   const file = await open(path, 'w')
   try {
     const obeys = image.obeys ?? image.isVersatile
-    await file.write(bootSector(image.busy, obeys, image.ownsTicks, image.stepTicks), 0, SECTOR_BYTES, 0)
+    const sector = bootSector(image.busy, obeys, image.ownsTicks, image.stepTicks)
+    await file.write(sector, 0, SECTOR_BYTES, image.givesSign ? SECOND_LBA * SECTOR_BYTES : 0)
+    if (image.givesSign) await file.write(balloonSector(), 0, SECTOR_BYTES, 0)
     if (image.isVersatile === true)
       for (const [offset, bytes] of uefiParts()) await file.write(bytes, 0, bytes.length, offset)
     await file.write(counterSector(image.count ?? 0), 0, SECTOR_BYTES, COUNTER_LBA * SECTOR_BYTES)

@@ -14,6 +14,8 @@ const UNCOMPARED = [
   'ageMs',
   'cause',
   'copy',
+  'copies',
+  'loss',
   'cpuSeconds',
   'epoch',
   'hostId',

@@ -36,5 +36,5 @@ for (const inside of ['.', 'disks'])
     t.throws(() => {
       for (let file = 0; file < INODES; file++) writeFileSync(join(disk, String(file)), '')
     })
-    await t.throwsAsync(probeDataFolder(folder, false), { message: /no inode is free/ })
+    await t.throwsAsync(probeDataFolder(folder, false), { message: /has run out of inodes/ })
   })

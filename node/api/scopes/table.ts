@@ -166,7 +166,7 @@ export const RULES: readonly Rule[] = [
 
   ofVm(['vm.create', 'vm.import', 'spec.explain'], [vm.newVm, image.ofSpec]),
   ofVm(['vm.create-here'], [mesh.thisSite, vm.newHere], { signed: SIGNED['vm.create-here'] }),
-  ofVm(['vm.show', 'vm.explain', 'vm.delete.plan', 'vm.addresses', 'vm.logs'], [vm.vm]),
+  ofVm(['vm.show', 'vm.explain', 'vm.delete.plan', 'vm.addresses', 'vm.life', 'vm.logs'], [vm.vm]),
   ofVm(['vm.user-data', 'vm.variables'], [vm.vm], { free: relation.destination }),
   ofVm(['vm.start', 'vm.stop', 'vm.restart', 'vm.reset', 'vm.pause', 'vm.resume'], [vm.vm]),
   ofVm(['vm.console', 'vm.screen', 'vm.exec', 'vm.cp', 'vm.forward'], [vm.vm]),
@@ -304,6 +304,7 @@ export const RULES: readonly Rule[] = [
   ofData(['early.hold'], [mesh.thisSite, relation.notViewer], { free: relation.fetcher, ...UNSIGNED }),
   ofData(['early.keep-reads'], [relation.readVm], UNSIGNED),
   ofData(['backup.capture'], [relation.readVm], { free: relation.writer }),
+  ofData(['backup.findings'], [relation.readVm], { free: relation.writer, ...UNSIGNED }),
   // `kept.delete` is sent only by the VM's home site.
   ofData(['kept.delete'], [], { signed: SIGNED['kept.delete'] }),
   ofData(['move.permit'], [mesh.thisSite], { free: relation.invited, signed: SIGNED['move.permit'] }),

@@ -2,7 +2,7 @@
  * Reads the configuration of a peer. The order of precedence is: flags, GODWIT_* variables, the file of the fleet of hosts, the host's
  * own file, defaults. Each value has its origin. An invalid value or an unknown key is refused.
  */
-import { existsSync, readFileSync, statfsSync } from 'node:fs'
+import { existsSync, statfsSync } from 'node:fs'
 import { availableParallelism, hostname, totalmem } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import type { z } from 'zod'
@@ -29,6 +29,7 @@ import {
 import { FEATURE_LEVEL } from '../../../protocols/features.ts'
 import { fileSchema, SCHEMAS } from './config-schema.ts'
 import { lowerFirst } from '../text.ts'
+import { readAtMost } from '../files.ts'
 import { looksRemote, remotePathRefusal } from '../remote-paths.ts'
 
 /**
@@ -142,7 +143,7 @@ export async function readConfig(
 export async function readConfigFile(file: string): Promise<Outcome<object>> {
   let text: Uint8Array
   try {
-    text = readFileSync(file)
+    text = await readAtMost(file, FILE_BYTES_MAX)
   } catch (error) {
     const missing = (error as NodeJS.ErrnoException).code === 'ENOENT'
     return failed(missing ? { code: 'USAGE', why: `${file}: no such file` } : failureOf(error))

@@ -321,6 +321,13 @@ export const EVENTS = {
     'vm',
     ({ name, place, point }) => `the drill of backup ${point} of ${name} in ${place} has passed`,
   ),
+  'drill-unseen': row<Vm & { place: string; point: string }>(
+    'info',
+    'drill',
+    'vm',
+    ({ name, place, point }) =>
+      `backup ${point} of ${name} in ${place} was restored, but its boot was not seen`,
+  ),
   'drill-failed': row<Vm & Why & { place: string; point: string }>(
     'warn',
     'drill',

@@ -32,6 +32,8 @@ export function explainSpare(plan: Plan): string[] {
 }
 
 function fateOf(site: string, { at, hasBackups, how, lostMs, name }: Plan['vms'][number]): string {
+  if (at !== null && lostMs === 0)
+    return `${name} comes back as it was at ${localTime(at)}, and was off since`
   if (at !== null)
     return `${name} comes back as it was at ${localTime(at)}; what it wrote later is lost: ${humanDuration(lostMs ?? 0)}`
   if (how === 'anew')

@@ -24,6 +24,7 @@ import {
 } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
+import { describeLoss } from '../../vm/loss.ts'
 
 const tenths = shownAs((value: number) => value.toFixed(1), { right: true })
 
@@ -55,6 +56,15 @@ const vm = view<VmView>(fullName, [
   tenths('cpu-seconds', (v) => v.cpuSeconds, WIDE),
   bytes('resident', (v) => v.memoryBytes, WIDE),
   { key: 'host-id', wide: true, value: (v) => v.hostId },
+  ...(['host', 'site'] as const).map((place) => ({
+    key: `${place}-loss`,
+    wide: true,
+    value: ({ loss }: VmView) => loss?.[place].kind ?? null,
+    text: ({ loss }: VmView, nowMs: number) =>
+      loss
+        ? describeLoss(loss[place], nowMs, humanDuration).replace(/^the |^an | of writes$| amount$/g, '')
+        : '-',
+  })),
   {
     key: 'safe',
     wide: true,

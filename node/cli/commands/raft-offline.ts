@@ -1,7 +1,7 @@
 /** `raft recover` and `raft snapshot restore`, on the data folder of a stopped peer. */
-import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
+import { readAtMost } from '../../base/files.ts'
 import { confirmed, isYes } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -19,7 +19,10 @@ export async function recoverGroup(session: Session): Promise<number> {
 export async function restoreGroup(session: Session): Promise<number> {
   const typed = session.word('file')
   const path = resolve(session.io.cwd, typed)
-  const bytes = readFileSync(path)
+  const { SNAPSHOT_FILE_BYTES_MAX } = await import('../../../storage/snapshot-file.ts')
+  const bytes = await readAtMost(path, SNAPSHOT_FILE_BYTES_MAX)
+  if (bytes.length > SNAPSHOT_FILE_BYTES_MAX)
+    usage(`${typed} is larger than any snapshot of a group`, 'a file of godwit raft snapshot save')
   const { prepareRestore } = await import('../../cluster/data-folder/offline.ts')
   return perform(session, `raft snapshot restore ${typed}`, (config) =>
     prepareRestore(config, bytes, path, session.has('takeOver')),

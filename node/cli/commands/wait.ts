@@ -1,13 +1,14 @@
 /** `godwit wait`: polls a VM until its host reports the wanted state. */
-import { failureOf } from '../../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
+import { type BootTrial, judgeBoot, withChecks } from '../../vm/boot-trial.ts'
 import { isInSync } from '../../vm/copy-advice.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { isHostSilent } from '../../vm/vm-marks.ts'
 import type { Command } from '../command.ts'
-import { usage } from '../failures.ts'
+import { unless, usage } from '../failures.ts'
 import { isPeerAway } from '../waits/job-poller.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, Wait } from '../waits/wait.ts'
@@ -16,9 +17,14 @@ import { VMS } from './arguments.ts'
 type Shown = { readonly vm: VmView; readonly spec: VmSpec; readonly protect?: VmSpec['protect'] }
 
 type Goal = {
-  readonly isReached: (vm: VmView) => boolean
+  /** @param boot The trial of a running guest's boot, if the goal has `watchesBoot`. */
+  readonly isReached: (vm: VmView, boot?: BootTrial) => boolean
+  readonly watchesBoot?: true
   /** Describes the VM's progress towards the goal. Without such a description, the VM's own state is shown. */
-  readonly progress?: (vm: VmView) => { readonly state: string; readonly why: string } | undefined
+  readonly progress?: (
+    vm: VmView,
+    boot?: BootTrial,
+  ) => { readonly state: string; readonly why: string } | undefined
   /** If the VM lacks a setting that it needs to reach the goal, returns that setting and the command that adds it. */
   readonly lacks?: (shown: Shown, name: string) => readonly [what: string, next: string] | undefined
 }
@@ -31,6 +37,11 @@ const lacksCopy: Goal['lacks'] = ({ protect, spec, vm }, name) =>
 const GOALS: Readonly<Record<string, Goal>> = {
   running: { isReached: ({ state }) => state === 'running' },
   stopped: { isReached: ({ state }) => state === 'stopped' },
+  booted: {
+    isReached: (_, boot) => boot?.state === 'booted',
+    watchesBoot: true,
+    progress: (_, boot) => boot,
+  },
   healthy: {
     isReached: ({ health, state }) => state === 'running' && health?.state === 'healthy',
     progress: ({ health }) => health,
@@ -63,14 +74,16 @@ const GOALS: Readonly<Record<string, Goal>> = {
 
 export const WAIT: Command = {
   name: 'wait',
-  summary: 'Wait until VMs are running, stopped, healthy, complete, in sync or armed',
+  summary: 'Wait until VMs are running, booted, stopped, healthy, complete, in sync or armed',
   about:
     'Only a current report of the host of a VM counts. The wait goes on while the VM moves or fails over, and while this peer restarts. ' +
-    'The exit status is 5 after the timeout, and 2 at once if the VM has no check or no copy to wait for.',
+    'The exit status is 5 after the timeout, and 2 at once if the VM has no check or no copy to wait for. ' +
+    'A guest has booted once it has given a sign of life for 20 s. If its boot has stopped for good, the exit status is 1.',
   arguments: [{ ...VMS, summary: 'name, site/name or id, also with vm/ before it' }],
   options: [{ flags: '--for <state>', summary: 'what to wait for', choices: Object.keys(GOALS) }],
   examples: [
     ['wait vm/web --for running', 'until its guest runs'],
+    ['wait vm/web --for booted', 'until its operating system keeps giving a sign of life'],
     ['wait vm/web --for healthy --timeout 10m', 'until its health checks succeed'],
     ['wait vm/web --for complete --timeout 8h', 'until its disks have arrived after an early start'],
     ['wait harbour/web harbour/db --for armed', 'until both would fail over'],
@@ -80,6 +93,8 @@ export const WAIT: Command = {
 }
 
 const LOOK_MS = 500
+/** A look at a guest without a sign of life takes a few seconds. */
+const LIFE_MS = 15_000
 /** The minimum time to wait for an answer, so that even a short --timeout gets one answer. */
 const ANSWER_MS_MIN = 2_000
 /**
@@ -97,6 +112,7 @@ async function waitForVm(session: Session): Promise<number> {
     usage(`--for is missing: one of ${Object.keys(GOALS).join(', ')}`, `godwit wait ${name} --for running`)
   const wait = new Wait(session)
   let found: { readonly id: string; readonly atMs: number } | undefined
+  let boot: BootTrial | undefined
   do {
     let now: string
     try {
@@ -104,14 +120,19 @@ async function waitForVm(session: Session): Promise<number> {
       const answered = await session.ask('vm.show', { name: found?.id ?? name }, answerMs)
       const { vm } = answered.value
       const isCurrent = !vm.stale && !isHostSilent(vm.hostState)
-      if (isCurrent && goal.isReached(vm)) {
-        await session.show('vm', { ...answered, value: vm })
+      boot = isCurrent && goal.watchesBoot ? await watchBoot(session, vm, boot) : undefined
+      if (isCurrent && goal.isReached(vm, boot)) {
+        await session.show('vm', {
+          ...answered,
+          value: { ...vm, ...(boot?.sign && { sign: boot.sign.kind }) },
+        })
+        if (boot !== undefined) session.note(`${name} has booted: ${boot.why}`)
         return 0
       }
       const [what, next] = goal.lacks?.(answered.value, name) ?? []
       if (what !== undefined) usage(`${name} has no ${what}, so it cannot become ${wanted}`, next)
       found = { id: vm.id, atMs: io.nowMs() }
-      const { state, why } = goal.progress?.(vm) ?? vm
+      const { state, why } = goal.progress?.(vm, boot) ?? vm
       now = isCurrent ? `${state}${why && `, ${why}`}` : `its host ${vm.host} does not report`
     } catch (error) {
       const failure = failureOf(error)
@@ -125,6 +146,20 @@ async function waitForVm(session: Session): Promise<number> {
     wait.report(`${name}: ${now}`)
   } while (await wait.again(Math.min(LOOK_MS, wait.leftMs)))
   throw wait.timeout(`the wait for ${name} to be ${wanted}`, `godwit vm show ${name}`)
+}
+
+/**
+ * Looks at a guest once more. Returns undefined while it does not run.
+ * @throws GodwitError BOOT_FAILED
+ */
+async function watchBoot(session: Session, vm: VmView, before?: BootTrial): Promise<BootTrial | undefined> {
+  if (vm.state !== 'running') return undefined
+  const life = await unless(['ILLEGAL_STATE'], session.get('vm.life', { name: vm.id }, LIFE_MS))
+  if (life === undefined) return undefined
+  const isHealthy = vm.health?.state === 'healthy' && life.deadEnd === undefined
+  const boot = judgeBoot(before, isHealthy ? withChecks(life, true) : life, session.io.nowMs())
+  if (boot.state !== 'failed') return boot
+  throw new GodwitError({ code: 'BOOT_FAILED', vm: `${vm.site}/${vm.name}`, why: boot.why })
 }
 
 /** Transient failures of a request that was forwarded to the VM's site. They do not end the wait. */

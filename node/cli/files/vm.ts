@@ -10,6 +10,7 @@ import { refusesParameter } from '../../features/older-peers/command-requests.ts
 import type { Answer } from '../../rpc/operations.ts'
 import {
   appliedOf,
+  appliedSecrets,
   compareSpecs,
   isAppliedFor,
   keepingMacs,
@@ -147,7 +148,7 @@ async function plan(world: World, written: Written): Promise<Plan> {
     return { ...found, notes: [...(found.notes ?? []), ...lacking] }
   }
   try {
-    return await planned(appliedOf(spec, site))
+    return await planned({ ...appliedOf(spec, site), ...appliedSecrets(written.secrets) })
   } catch (error) {
     // A site of an older release cannot store the `applied` record, so the plan is repeated without the record.
     const failure = failureOf(error)
@@ -281,8 +282,9 @@ async function update(
   const next = {
     ...live,
     ...Object.fromEntries(taken.map((key) => [key, wanted[key]])),
-    applied: record && applied,
+    applied: record && { ...applied, ...appliedSecrets(written.secrets) },
   }
+  const seal = resealing(world, written, shown, next.applied)
   const changes = patchOf(live, next)
   if (differing.some(({ key, kind }) => kind !== 'change' && key !== 'disks'))
     notes.push("apply --overwrite takes the file's values")
@@ -295,6 +297,7 @@ async function update(
         differences(live[key], key === 'disks' ? withSizesOf(live, spec) : wanted[key], key, kind),
       ),
       ...differences(vm.site, site ?? vm.site, 'site', 'drift'),
+      ...(seal ? differences('an earlier version', 'the version of the file', 'secrets', 'change') : []),
       ...(isStopped ? differences('stopped', 'running', 'state', 'drift') : []),
     ],
   }
@@ -303,7 +306,8 @@ async function update(
   const tried = await dryRun(world, written, () =>
     session.get('vm.set', { ...order, dryRun: true }, ANSWER_MS),
   )
-  if (taken.length === 0) notes.push('only its record of what the file says is written')
+  if (seal) notes.push('its secrets are sealed again; the guest gets them at its next start')
+  else if (taken.length === 0) notes.push('only its record of what the file says is written')
   if (vm.state !== 'stopped' && tried?.atNextStart.length)
     notes.push(
       `${tried.atNextStart.join(', ')}: from its next start on; godwit vm restart ${vm.site}/${vm.name}`,
@@ -321,7 +325,32 @@ async function update(
       ['site'],
       `is missing, and the file takes protection from ${vm.site}/${vm.name}: write ${vm.site}`,
     )
-  return { ...found, losses, apply: () => session.get('vm.set', order, ANSWER_MS) }
+  const set = () => session.get('vm.set', order, ANSWER_MS)
+  if (seal === undefined) return { ...found, losses, apply: set }
+  // The versions are recorded last, so that the next apply repeats a seal that has failed. A seal changes the spec's digest.
+  return {
+    ...found,
+    losses,
+    apply: () => seal().then(() => session.get('vm.set', { name: order.name, changes }, ANSWER_MS)),
+  }
+}
+
+/** Returns the step that gives a VM the present values of its secrets, if their versions have changed since the last apply. */
+function resealing(
+  world: World,
+  { secrets, source, spec }: Written,
+  { spec: live, vm }: Shown,
+  applied: NewSpec['applied'],
+): (() => Promise<unknown>) | undefined {
+  const userData = spec.cloudInit?.userData ?? ''
+  const names = secretNamesIn(userData)
+  if (applied === undefined || names.length === 0 || applied['secrets'] === live.applied?.['secrets'])
+    return undefined
+  return async () => {
+    const to = { site: vm.site, project: live.project ?? 'default' }
+    const envelope = await world.seal({ ...to, secrets, folder: source.folder, userData })
+    return world.session.get('vm.seal', { name: inSite(vm.site, vm.id), secrets: names, envelope }, ANSWER_MS)
+  }
 }
 
 /** Returns the file's disks, with the live size for each volume whose size the file omits. */

@@ -49,6 +49,10 @@ export async function awaitRollout(session: Session, name: string, number: numbe
 async function look(session: Session, name: string, number: number): Promise<number | string> {
   const fleet = await session.get('fleet.status', { name }, ANSWER_MS)
   if (fleet.stale) return "this peer has no contact with the mesh's leader"
+  if (fleet.candidate === number && fleet.awaitsPromotion) {
+    const next = `godwit fleet promote ${name}, once you have seen that they work; or godwit fleet rollback ${name}`
+    throw new GodwitError({ code: 'ROLLOUT_ENDED', fleet: name, why: fleet.why, next })
+  }
   if (fleet.candidate === number)
     return `wave ${fleet.wave} of ${fleet.waves}, ${fleet.updated} of ${many(fleet.total, 'site')}${fleet.why && `; ${fleet.why}`}`
   if (fleet.stable !== number || fleet.candidate !== null) {

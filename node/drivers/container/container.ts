@@ -6,6 +6,7 @@
  */
 import { constants, existsSync } from 'node:fs'
 import { readlink, writeFile } from 'node:fs/promises'
+import type { Life } from '../../vm/boot-trial.ts'
 import type { Socket } from 'node:net'
 import { basename, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -161,6 +162,12 @@ export class Container {
   }
 
   /** Restarts the container's command, and keeps its mounts and NICs. */
+  /** The sign of life of a container is its own process, whose end also ends the container. */
+  life(): Life {
+    const boot = `${this.#terms.record.startedAt} ${this.#init().trim()}`
+    return { boot, ...(this.#paused === undefined && { sign: 'process' }) }
+  }
+
   reset(): Promise<void> {
     const { name } = this.#terms.record
     return this.#inTurn(async () => {

@@ -148,6 +148,7 @@ const accessOf = (
   addresses: withDone(async (vm: GuestVm, macs: readonly string[]) =>
     (await import('./access.ts')).addressesIn(await running(vm), macs),
   ),
+  life: withDone(async (vm: GuestVm) => (await running(vm)).life()),
   dial: withDone(async (vm: GuestVm, path: GuestPath, port: number) =>
     (await import('./access.ts')).dial(await running(vm), taps, vm, path, port),
   ),

@@ -42,16 +42,6 @@ export function tryChecks(
   all(checks, run, done)
 }
 
-/** Checks whether the guest's agent answers. Any exit status will do, so the guest needs no shell. */
-export function tryAgent({ clock, guests }: Ports, guest: Guest, done: (answers: boolean) => void): void {
-  const late = (): void => {
-    stop()
-    done(false)
-  }
-  const finish = orAfter(clock, TRY_MS, late, done)
-  const stop = guests.run(guest, { path: 'true', args: [], input: new Uint8Array(0) }, ({ ok }) => finish(ok))
-}
-
 function runCommand(
   { clock, guests }: Ports,
   guest: Guest,

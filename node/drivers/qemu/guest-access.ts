@@ -15,6 +15,7 @@ import type {
   GuestVm,
   Wire,
 } from '../guest-port.ts'
+import type { Life } from '../../vm/boot-trial.ts'
 import type { Taps } from '../network/taps.ts'
 import type { GuestAgent } from './guest-agent.ts'
 import { connectServer } from '../common/guest-server.ts'
@@ -75,6 +76,8 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
   }
   const screenOf = async (vm: GuestVm): Promise<Wire> =>
     wireOf(await connectTo(await deviceOf(await started(vm), vm, 'screen')))
+  const lifeOf = async ({ id }: GuestVm): Promise<Life> =>
+    (await import('./signs-of-life.ts')).lookAtGuest(await hypervisor.needed(id, 'looked at'))
   return {
     console: (vm, done) => answer(consoleOf(vm), done),
     screen: (vm, done) => answer(screenOf(vm), done),
@@ -92,6 +95,7 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
       return () => stopping.abort()
     },
     addresses: (vm, macs, done) => answer(addressesOf(agentOf(vm), folderOf(vm.id), macs), done),
+    life: (vm, done) => answer(lifeOf(vm), done),
     ...folderAccess(folderOf, hypervisor.taps),
   }
 }

@@ -65,6 +65,8 @@ export class GuestProcess {
   readonly #processes: Processes
   readonly #owner: Owner
   #qmp: Qmp | undefined
+  /** The time of the guest's last reset that this process has seen, or 0. */
+  resetAtMs = 0
   #closed = false
   /** Ends the pause between two checks of the QEMU process early. */
   #pause = new AbortController()
@@ -205,6 +207,7 @@ export class GuestProcess {
     this.#qmp = qmp
     qmp.onEvent(({ name }) => {
       if (['STOP', 'RESUME', 'SUSPEND', 'WAKEUP'].includes(name)) this.#owner.runStateChanged()
+      if (name === 'RESET') this.resetAtMs = Date.now()
     })
     void qmp.closed.then(() => {
       this.#qmp = undefined

@@ -54,6 +54,8 @@ function greet(socket: Socket, path: string, version: string): Promise<Outcome<C
     socket.on('error', (error: NodeJS.ErrnoException) => {
       const denied = error.code === 'EACCES' || error.code === 'EPERM'
       if (denied) lost = { code: 'IO', path, why: `permission denied: ${whoMayOpen(path)}` }
+      // The queue of connections that the peer has yet to accept is full.
+      if (error.code === 'EAGAIN') lost = { code: 'PEER_BUSY', peer: 'this peer', what: 'control clients' }
       end(lost)
     })
     socket.on('close', () => end(lost))

@@ -78,6 +78,8 @@ type Connections = {
 const SOCKET_MODE = 0o660
 const OTHERS = 0o117
 const PROBE_MS_MAX = 1_000
+/** The time that a client gets to read why it is turned away. */
+const TURN_AWAY_MS = 5_000
 /** The interval between checks that the socket file still exists. */
 const LOOK_MS = 1_000
 
@@ -150,18 +152,12 @@ function keepFile(
 function accept(socket: Socket, serving: Serving, connections: Connections): void {
   const { clients, streams } = connections
   const idle = clients.size < CLIENTS_MAX ? undefined : longestIdle(clients.values())
-  // The idle client is dropped without a message. At its next request it finds the connection closed, and reconnects.
+  // A client that seems idle may just have sent a request. Otherwise it reconnects at its next one.
   if (idle !== undefined) {
     clients.delete(idle.socket)
-    idle.socket.destroy()
+    turnAway(idle.socket, serving)
   }
-  if (clients.size >= CLIENTS_MAX) {
-    socket.on('error', () => {})
-    const failure: Failure = { code: 'PEER_BUSY', peer: serving.name, what: 'control clients' }
-    say(socket, { id: 0, ok: false, failure })
-    socket.destroySoon()
-    return
-  }
+  if (clients.size >= CLIENTS_MAX) return turnAway(socket, serving)
   const client: Client = { socket, waiting: 0, idleSinceMs: performance.now() }
   clients.set(socket, client)
   socket.on('close', () => {
@@ -169,6 +165,14 @@ function accept(socket: Socket, serving: Serving, connections: Connections): voi
     streams.delete(socket)
   })
   serve(client, serving, connections)
+}
+
+/** Tells a client that the peer is busy. Its requests are read and dropped, because a failed write would hide the reason. */
+function turnAway(socket: Socket, { name: peer }: Serving): void {
+  socket.removeAllListeners('data').on('error', () => {})
+  say(socket, { id: 0, ok: false, failure: { code: 'PEER_BUSY', peer, what: 'control clients' } })
+  socket.resume().end().unref()
+  setTimeout(() => socket.destroy(), TURN_AWAY_MS).unref()
 }
 
 function longestIdle(clients: Iterable<Client>): Client | undefined {

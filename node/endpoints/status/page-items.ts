@@ -9,6 +9,7 @@ import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { copyFaultOf, describeCopy } from '../../vm/copy-advice.ts'
 import { describeSiteFailover } from '../../vm/site-failover.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
+import { replicaAt } from '../../vm/loss.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 
 export const pick = <T, K extends keyof T>(item: T, ...keys: K[]): Pick<T, K> =>
@@ -76,7 +77,7 @@ export const reportTime = (ageMs: number, nowMs: number): string =>
 export const vmOf = (vm: VmView, nowMs: number) => ({
   ...pick(vm, 'id', 'name', 'site', 'host', 'wanted', 'state', 'why', 'job'),
   ...sizeOf(vm),
-  ...(vm.safeAt !== undefined && { safeAt: vm.safeAt }),
+  ...(replicaAt(vm.loss) !== undefined && { safeAt: replicaAt(vm.loss) }),
   ...(vm.incomplete && { incomplete: describeIncomplete(vm.incomplete) }),
   ...(vm.health && { health: vm.health.state }),
   ...(vm.unprotected && { unprotected: vm.unprotected.kind }),

@@ -31,15 +31,24 @@ type Ports = {
  * to `backup`.
  */
 type Whys = { readonly backup: string; readonly drill: string; readonly cause?: Cause | undefined }
-type Answer = Whys & { readonly isPending?: boolean | undefined }
+type Answer = Whys & { readonly isPending?: boolean | undefined; readonly newestMs?: number | undefined }
 type Wanted = { readonly vm: VmId; readonly name: string; readonly rule: BackupRule }
 
-type Asking = { wanted: Wanted; whys: Whys; nextMs: number; heardMs: number; failure?: Failure | undefined }
+type Asking = {
+  wanted: Wanted
+  whys: Whys
+  nextMs: number
+  heardMs: number
+  failure?: Failure | undefined
+  newestMs?: number | undefined
+}
 
 type Turn = {
   why: string
   cause?: Cause
   drillWhy: string
+  /** The time of the newest backup that the repository had at the last look. */
+  newestMs?: number | undefined
   /** The backup rule, as JSON, from which `notBeforeMs` was computed. It is empty until the first run has ended. */
   rule: string
   notBeforeMs: number
@@ -121,6 +130,15 @@ export class BackupTurns {
     return {}
   }
 
+  /** Returns the newest backup of a VM of this host in each repository whose writer has answered without a fault. */
+  newestOf(vm: VmId): { rule: BackupRule; atMs: number }[] {
+    return [...this.#asking.values()].flatMap(({ newestMs, wanted, whys }) =>
+      wanted.vm === vm && newestMs !== undefined && whys.backup + whys.drill === ''
+        ? { rule: wanted.rule, atMs: newestMs }
+        : [],
+    )
+  }
+
   get isAsking(): boolean {
     return this.#asking.size > 0
   }
@@ -158,6 +176,7 @@ export class BackupTurns {
     const before = asking.whys
     asking.nextMs = nowMs + askMsOf(rule)
     asking.failure = outcome.ok ? undefined : outcome.failure
+    if (outcome.ok && !outcome.value.isPending) asking.newestMs = outcome.value.newestMs
     if (outcome.ok)
       Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs: nowMs })
     // If the peer that writes the backups has left the mesh, that is reported at once, without waiting for SILENT_MS.
@@ -215,6 +234,7 @@ export class BackupTurns {
       ...(backup !== '' && { cause: backup === turn.why ? turn.cause : { code: 'temporary' } }),
       drill: drill === undefined ? '' : turn.drillWhy,
       isPending,
+      ...(turn.newestMs !== undefined && { newestMs: turn.newestMs }),
     }
   }
 

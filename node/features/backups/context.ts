@@ -7,10 +7,12 @@ import type { Context as OfEarlyStarts } from '../early-starts/context.ts'
 import type { Context as OfPoints } from '../points/context.ts'
 import type { Context as OfVms } from '../vms/context.ts'
 import type { BackupTurns } from './backup-turns.ts'
+import type { BackupFindings } from './findings.ts'
 
 export type Context = OfEarlyStarts &
   OfPoints &
   OfVms & {
     readonly backupTurns: BackupTurns
+    readonly findings: BackupFindings
   }
 export type Handlers = HandlersOf<Context>

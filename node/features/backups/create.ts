@@ -20,6 +20,7 @@ import { findPoint } from '../points/catalog.ts'
 import type { Order } from '../points/host/capturer.ts'
 import { capturePhase, captureSoon, describePoint, fetchPoint, usePoint } from '../points/point-jobs.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
+import { notingBackup } from './finding-reports.ts'
 import { repositoryAt } from './repository.ts'
 import { demandProof } from '../points/proofs.ts'
 import type { Context, Handlers } from './context.ts'
@@ -46,12 +47,15 @@ export const BACKUP_CREATION = {
     repositoryAt(context, path)
     if (params.point === undefined && atMs === undefined) {
       const vm = yield* requireVm(context, name)
-      return yield* startVmJob(context, 'backup', vm, function* (job) {
+      function* backUp(job: Job): Routine<JobResult> {
         const earlier = yield* predecessors(context, path, vm)
         const point = yield* capture(context, job, vm.id, params.freeze)
         const position = positionAfter(earlier, point)
         return describeBackup(yield* write(context, job, path, { point, position }), path)
-      })
+      }
+      return yield* startVmJob(context, 'backup', vm, (job) =>
+        notingBackup(context, vm.id, path, backUp(job)),
+      )
     }
     const found = yield* findPoint(context, name, params)
     const vm = { name: found.name, site: homeNameOf(context, found.vm) ?? '' }

@@ -1,31 +1,26 @@
 /**
  * A drill shows that a backup can be restored:
  *
- *   read all of it from the repository ─▶ start it as a VM without a network ─▶ run its check ─▶ delete that VM ─▶ store the result
+ *   read all of it from the repository ─▶ start it as a VM without a network ─▶ see it boot ─▶ delete that VM ─▶ store the result
  *
  * The test VM has a record of pending work, so it is deleted even if it is created late or this peer restarts.
  */
 import { describeFailure } from '../../../protocols/errors.ts'
 import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { attempt, poll, type Routine, sleep } from '../../base/routine.ts'
+import { attempt, poll, type Routine } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
-import { ask } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
-import { keepReads } from '../early-starts/drill-reads.ts'
 import { createFrom } from '../points/copy.ts'
 import { describePoint } from '../points/point-jobs.ts'
-import { showVm } from '../vms/list.ts'
 import { readBackup, startVmJob, whyNotRestored } from './backup-jobs.ts'
+import { type Booted, type Expectation, watchDrillVm } from './drill-watch.ts'
+import { noteOutcome } from './finding-reports.ts'
 import { repositoryAt } from './repository.ts'
 import { findBackup } from './selection.ts'
-import { verify } from './upkeep.ts'
+import { verify } from './verify.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The time that a drill's guest gets to boot, recover its file systems and database, and pass its check. */
-const CHECK_MS = 10 * 60_000
-/** The time for which a guest without a configured check must keep running to pass the restore drill. */
-const RUN_MS = 20_000
 const AGAIN_MS = 2_000
 /** How long a drill waits for the deletion of its VMs. The site may have to regain disk space or a majority first. */
 const CLEAN_UP_MS = 86_400_000
@@ -49,36 +44,50 @@ export function* drill(context: Context, job: Job, backup: Backup, order: Order)
   const { clock, events } = context.ports
   const { check, path: place } = order
   const { id: point, name, vm } = backup.point
-  const checks = check === undefined ? [] : [check]
-  const outcome = yield* attempt(testBackup(context, job, place, backup, checks))
+  const repository = repositoryAt(context, place)
+  const last = yield* attempt(repository.lastDrill(vm))
+  const terms = {
+    checks: check === undefined ? [] : [check],
+    hasBooted: last.ok && last.value?.hasBooted === true,
+  }
+  const outcome = yield* attempt(testBackup(context, job, place, backup, terms))
   job.endIfCancelled(`the drill of ${name}`)
-  const why = outcome.ok ? '' : describeFailure(outcome.failure).slice(0, 240)
-  if (outcome.ok) events.record('drill-passed', { vm, name, place, point })
-  else events.record('drill-failed', { vm, name, place, point, why })
+  const isUnseen = !outcome.ok && outcome.failure.code === 'BOOT_NOT_SEEN'
+  const why = outcome.ok || isUnseen ? '' : describeFailure(outcome.failure).slice(0, 240)
+  if (why !== '') events.record('drill-failed', { vm, name, place, point, why })
+  else events.record(isUnseen ? 'drill-unseen' : 'drill-passed', { vm, name, place, point })
   context.backupTurns.drilled(vm, place, why)
+  noteOutcome(context, vm, { kind: 'drill', to: place }, outcome)
+  const result = { point, atMs: Math.round(clock.wallMs()), why, hasBooted: terms.hasBooted || outcome.ok }
   // A failure to store the result in the repository is ignored. It only makes the next drill come early.
-  yield* attempt(repositoryAt(context, place).noteDrill(vm, { point, atMs: Math.round(clock.wallMs()), why }))
-  must(outcome)
-  return { ...describePoint(backup.point), passed: passedText(checks) }
+  yield* attempt(repository.noteDrill(vm, result))
+  return { ...describePoint(backup.point), passed: must(outcome).sign }
 }
 
-function* testBackup(context: Context, job: Job, place: string, backup: Backup, checks: string[]): Routine {
+function* testBackup(
+  context: Context,
+  job: Job,
+  place: string,
+  backup: Backup,
+  terms: Expectation,
+): Routine<Booted> {
   const { point } = backup
   refuseIf(whyNotRestored(context, point))
   // The backup is verified first, because `readBackup` skips the chunks that this peer already has.
   yield* verify(context, job, place, { backups: [backup], unreadable: [] })
   yield* readBackup(context, job, place, backup)
+  let booted: Booted
   let deleted: Outcome<void>
   try {
     const as = drillName({ id: job.id, subject: point.name })
     const { id } = yield* createFrom(context, job, point, { as, isDrill: true, isolated: true, start: true })
-    yield* watchDrillVm(context, job, { id, name: point.name }, checks)
-    yield* keepReads(context, id, point.vm)
+    booted = yield* watchDrillVm(context, job, id, point, terms)
   } finally {
     // A failed deletion must not hide why the drill has failed.
     deleted = yield* attempt(cleanUpDrill(context, job))
   }
   must(deleted)
+  return booted
 }
 
 export const drillName = ({ id, subject }: Pick<JobView, 'id' | 'subject'>): string =>
@@ -96,36 +105,4 @@ export function* cleanUpDrill(context: Context, job: Job): Routine {
   yield* poll(CLEAN_UP_MS, () => isDone() || job.signal.aborted, AGAIN_MS)
   job.endIfCancelled('the drill')
   if (!isDone()) refuse({ code: 'TIMEOUT', what: "the deletion of the drill's VMs", afterMs: CLEAN_UP_MS })
-}
-
-export function passedText(checks: readonly string[]): string {
-  if (checks.length === 0) return `the guest ran for ${RUN_MS / 1_000} s`
-  return checks.length === 1 ? 'its check' : 'its checks'
-}
-
-/** Waits until all checks of a drill's VM pass. If there are no checks, the guest must keep running for RUN_MS. */
-export function* watchDrillVm(
-  context: Context,
-  job: Job,
-  { id, name }: { id: string; name: string },
-  checks: string[],
-): Routine {
-  const { agreement, ports } = context
-  const beganMs = ports.clock.nowMs()
-  const fail = (why: string): never => refuse({ code: 'DRILL_FAILED', vm: name, why })
-  job.phase('checking')
-  for (;;) {
-    job.endIfCancelled(`the drill of ${name}`)
-    const vm = agreement.site.state.vms[id] ?? fail('its VM was deleted')
-    const { state, why } = showVm(context, vm)
-    if (state !== 'running') fail(`its guest is ${state}${why && `: ${why}`}`)
-    const tookMs = ports.clock.nowMs() - beganMs
-    if (checks.length > 0) {
-      const checked = yield* attempt(ask(context, vm.host, 'guest.check', { name: id, checks }))
-      const fault = checked.ok ? checked.value.results.find(Boolean) : describeFailure(checked.failure)
-      if (!fault) return
-      if (tookMs >= CHECK_MS) fail(`its check did not pass within ${CHECK_MS / 60_000} minutes: ${fault}`)
-    } else if (tookMs >= RUN_MS) return
-    yield* sleep(AGAIN_MS)
-  }
 }

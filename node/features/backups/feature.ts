@@ -7,10 +7,12 @@ import type { Feature } from '../../toolkit/feature.ts'
 import { BACKUP_CREATION } from './create.ts'
 import { BACKUP_DRILL } from './drill.ts'
 import { BACKUP_FILES } from './files.ts'
+import { FINDING_REPORTS, TELLING_FINDINGS } from './finding-reports.ts'
 import { BACKUP_RESTORE, resumeRestore } from './restore.ts'
 import { BACKUP_REVIVAL } from './revival.ts'
 import { BACKUP_REQUESTS, BACKUP_SCHEDULE, SCHEDULED_BACKUPS } from './schedule.ts'
 import { BACKUP_UPKEEP } from './upkeep.ts'
+import { BACKUP_VERIFICATION } from './verify.ts'
 import type { Context } from './context.ts'
 
 export const FEATURE = {
@@ -22,7 +24,9 @@ export const FEATURE = {
     ...BACKUP_REVIVAL,
     ...BACKUP_SCHEDULE,
     ...BACKUP_UPKEEP,
+    ...BACKUP_VERIFICATION,
+    ...FINDING_REPORTS,
   },
-  loops: [BACKUP_REQUESTS, SCHEDULED_BACKUPS],
+  loops: [BACKUP_REQUESTS, SCHEDULED_BACKUPS, TELLING_FINDINGS],
   interruptedJobs: { 'backup-restore': resumeRestore },
 } satisfies Feature<Context>

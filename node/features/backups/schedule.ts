@@ -115,6 +115,7 @@ function* tend(context: Context, subject: DueTurn): Routine<number> {
   const { rule, turn, vm } = subject
   const repository = repositoryAt(context, rule.to)
   const { backups } = yield* repository.list(vm)
+  turn.newestMs = backups.at(-1)?.point.atMs
   const last = lastScheduled(backups)
   const backupInMs = dueInMs(context, last?.storedMs, rule)
   if (last === undefined || backupInMs === 0) {
@@ -163,6 +164,7 @@ function* backUp(
   const schedule = scheduleAfter(earlier, msOf(every), keep, Math.round(context.ports.clock.wallMs()))
   const point = yield* capture(context, job, subject.vm)
   const made = yield* write(context, job, to, { point, position: positionAfter(followed, point), schedule })
+  context.findings.record(subject.vm, { kind: 'backup', to })
   const pruned = yield* attempt(prune(context, job, to, overdue([...earlier, made])))
   if (pruned.ok) return describeBackup(made, to)
   const why = `the backup was made, but old ones were not pruned: ${describeFailure(pruned.failure)}`

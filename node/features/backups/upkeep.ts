@@ -1,4 +1,4 @@
-/** Implements the commands on a whole backup repository: opening and disconnecting it, `backup list`, `backup verify` and `backup prune`. */
+/** Implements the commands on a whole backup repository: opening and disconnecting it, `backup list` and `backup prune`. */
 import { misdated } from '../../../protocols/dates.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Backup, Listing, Named } from '../../../storage/backup/backups.ts'
@@ -8,7 +8,7 @@ import type { Params } from '../../rpc/operations.ts'
 import type { BackupView } from '../../rpc/operations/backups.ts'
 import { projectOf } from '../../state/projects.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
+import { startJob } from '../../toolkit/jobs/runner.ts'
 import { findPeer, findVm, homeNameOf } from '../../toolkit/lookup.ts'
 import { whyMisread } from '../../vm/protection.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -43,6 +43,7 @@ export const BACKUP_UPKEEP = {
       refuse({ code: 'NOT_FOUND', what: 'repository', name: path, check: 'godwit backup list' })
     yield* refuseIfScheduled(context, path)
     yield* repositoryAt(context, path).disconnect()
+    context.findings.dropPlace(path)
     return { place: path }
   },
 
@@ -51,18 +52,6 @@ export const BACKUP_UPKEEP = {
     const found = matching(context, backups, path, name)
     const views = found.map((each) => viewOf(each, siteOfBackup(context, each)))
     return { backups: views, unreadable: [...unreadable] }
-  },
-
-  *'backup.verify'(context, { params: { name, path } }) {
-    const listing = yield* repositoryAt(context, path).list()
-    const backups = matching(context, listing.backups, path, name)
-    const unreadable = listing.unreadable.filter(
-      (record) => name === undefined || backups.some(({ point }) => record.includes(point.vm)),
-    )
-    return yield* startJob(context, { kind: 'backup-verify', subject: path }, function* (job) {
-      const bytes = yield* verify(context, job, path, { backups, unreadable })
-      return { backups: String(backups.length), readBytes: String(bytes) }
-    })
   },
 
   *'backup.prune'(context, { params }) {
@@ -101,19 +90,6 @@ function* refuseIfScheduled(context: Context, place: string): Routine {
     const why = `backups of ${vm} to ${place} are still scheduled`
     refuse({ code: 'USAGE', why, next: `godwit vm backup ${vm} --to ${place} --off` })
   }
-}
-
-/** Verifies that every backup in the listing can be restored, and fails otherwise. Returns the number of bytes read. */
-export function* verify(context: Context, job: Job, place: string, listing: Listing): Routine<number> {
-  const { backups, unreadable } = listing
-  const { bytes, faults } = yield* repositoryAt(context, place).verify(backups, taskOf(job))
-  const damaged = [
-    ...faults.map(({ backup, why }) => `${describe(backup)}: ${why}`),
-    ...unreadable.map((name) => `${name} has changed`),
-  ]
-  if (damaged.length === 0) return bytes
-  const why = `${damaged.length} of ${backups.length + unreadable.length} cannot be restored: ${listed(damaged)}`
-  refuse({ code: 'BACKUP_DAMAGED', place, why })
 }
 
 /** Returns the backups that a prune deletes, and in `spared` the remaining backups whose dates are in doubt. */
@@ -160,7 +136,7 @@ function whyNotOwn(context: Context, typed: string, { point, site }: Backup): Fa
 
 type Described = Named & Pick<Backup, 'site'> & { readonly point: { readonly name: string } }
 
-const describe = ({ point, site }: Described): string =>
+export const describe = ({ point, site }: Described): string =>
   `${site === undefined ? '' : `${site}/`}${point.name} ${point.id}`
 
 const viewOf = ({ addedBytes, point, schedule }: Backup, site: string): BackupView => ({

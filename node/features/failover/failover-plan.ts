@@ -48,7 +48,7 @@ import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
 import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from '../points/catalog.ts'
 import { ambiguousDates, misdatedPoints } from '../points/choice-by-date.ts'
-import { listedVms } from '../vms/list.ts'
+import { listedVms, lostMsOf } from '../vms/list.ts'
 import { withoutUnableHosts } from './able-host.ts'
 import { askHomePeers, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 import { fromAfar } from '../early-starts/early-points.ts'
@@ -193,7 +193,7 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
     ...(survivor && { recoversAt: survivor.peer }),
     dependsOn: vm?.dependsOn ?? [],
     silentSince: unheardMs === undefined ? null : new Date(untilMs).toISOString(),
-    lostMs: Math.max(0, Math.round(untilMs - source.atMs)),
+    lostMs: lostMsOf(context, source.vm, source.atMs, untilMs),
     ...fromAfar(
       context,
       context.agreement.mesh.state.peers[toId]?.site,

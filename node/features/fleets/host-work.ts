@@ -7,11 +7,13 @@ import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { FLEET_COUNT_MAX, FLEETS_MAX } from '../../../protocols/limits.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import { cancellable, poll, type Routine, suspend } from '../../base/routine.ts'
-import { tryAgent, tryChecks } from '../../drivers/guest-access/checks.ts'
+import { attempt, cancellable, poll, type Routine, suspend, waitFor } from '../../base/routine.ts'
+import { tryChecks } from '../../drivers/guest-access/checks.ts'
+import type { GuestVm } from '../../drivers/guest-port.ts'
 import { systemLabelOf } from '../../state/disk-labels.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { FollowedWork } from '../../toolkit/followed-work.ts'
+import { type Life, withChecks } from '../../vm/boot-trial.ts'
 import { nameOfCheck } from '../../vm/check-text.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -78,14 +80,17 @@ export const FLEET_HOST_WORK = {
       refuse({ code: 'ILLEGAL_STATE', vm: grant?.name ?? vm, state: 'paused', wanted: 'updated' })
     const subject = JSON.stringify([grant?.epoch, grant?.spec, ports.drivers.disks.renewalOf(vm)])
     const disks = yield* worksOf(context).captures.follow(vm, subject, () => capture(context, vm))
-    return { ...(disks && { disks: [...disks] }) }
+    if (disks === undefined) return {}
+    const life = yield* lookAt(context, { id: vm, name: grant?.name ?? vm })
+    return { disks: [...disks], hasSign: life?.sign !== undefined }
   },
 
   /**
    * Runs the checks of a fleet's VM. In the answer, `why` is empty if the VM passes, and absent if the VM cannot be
    * judged yet.
    */
-  *'fleet.check'({ points, ports, vms }, { params: { name: id, renewal, ...params } }) {
+  *'fleet.check'(context, { params: { name: id, renewal, ...params } }) {
+    const { points, ports, vms } = context
     const grant = vms.grantOf(id)
     const view = vms.view(id)
     if (grant === undefined || view === undefined) return {}
@@ -110,17 +115,22 @@ export const FLEET_HOST_WORK = {
     const checks = [...new Set([...params.checks, ...(specOf(grant).health?.checks ?? [])])]
     const access = { clock: ports.clock, guests: ports.guestAccess.guests }
     const guest = { id, name: grant.name, spec }
-    // A container without checks passes once its agent answers, since the agent starts with the container's command.
-    // Otherwise the update's observation period (bake time) could elapse during the boot.
-    if (checks.length === 0 && isSmallVm(spec)) {
-      const hasStarted = yield* suspend<boolean>((resume) => tryAgent(access, guest, resume))
-      return answer(hasStarted ? '' : 'its command has not started')
-    }
     const results = yield* suspend<string[]>((resume) => tryChecks(access, guest, checks, resume))
     const at = results.findIndex((why) => why !== '')
-    return answer(at < 0 ? '' : `${nameOfCheck(checks[at] ?? '', at)}: ${results[at]}`)
+    const fault = at < 0 ? '' : `${nameOfCheck(checks[at] ?? '', at)}: ${results[at]}`
+    const life = yield* lookAt(context, guest)
+    if (life === undefined) return answer(fault || undefined)
+    if (checks.length > 0) return { ...answer(fault), life: withChecks(life, fault === '') }
+    // The agent of a container's small VM starts with the container's command.
+    return { ...answer(isSmallVm(spec) && !life.sign ? 'its command has not started' : ''), life }
   },
 } satisfies Handlers
+
+/** Returns undefined if the guest does not run, or its hypervisor does not answer. */
+function* lookAt({ ports }: Context, guest: GuestVm): Routine<Life | undefined> {
+  const looked = yield* attempt(waitFor<Life>((done) => ports.guestAccess.guests.life(guest, done)))
+  return looked.ok ? looked.value : undefined
+}
 
 function* capture({ points: { capturer } }: Context, vm: VmId): Routine<DiskState> {
   yield* poll(TURN_MS, () => !capturer.isCapturing(vm))

@@ -31,7 +31,8 @@ export const ROLLOUTS: Loop<Context> = {
     const found = survey(context, fleet)
     const { sites = [], step = 'wait' } = found.verdict ?? {}
     const why = found.sites.find((each) => each.name === sites[0])?.report?.why ?? ''
-    if (step !== 'wait' && step !== 'stall') yield* takeStep(context, fleet, { step, sites, why })
+    if (step !== 'wait' && step !== 'stall' && step !== 'ask')
+      yield* takeStep(context, fleet, { step, sites, why })
   },
 }
 

@@ -20,7 +20,7 @@ import { reachedHosts } from '../placement/load.ts'
 import { hostRefuses, siteRefuses } from '../vms/changes.ts'
 import { createNew } from '../vms/creation.ts'
 import { revisionsOf } from './revisions.ts'
-import { disksOf, nameOf, type Target, targetOf } from './rules/members.ts'
+import { type BeforeUpdate, disksOf, nameOf, type Target, targetOf } from './rules/members.ts'
 import { type Facts, type Step, stepsOf } from './rules/site-steps.ts'
 import { commitEntry } from './site-entries.ts'
 import { leadHosts } from './site-hosts.ts'
@@ -61,12 +61,14 @@ const CHECK_MS: Readonly<Record<string, number>> = {
  * it may be the site's router.
  */
 const ANNOUNCE_MS = 3_000
+/** A host waits a moment for the recovery point of an update, and then for the old guest's sign of life. */
+const POINT_ANSWER_MS = 15_000
 /** The age at which the recovery point for an update is made again. */
 const POINT_MS = 600_000
 /** The leader's in-memory state for a fleet of VMs. */
 type Memory = Leader & {
   readonly trials: Trials
-  point?: { readonly of: string; readonly disks: DiskState; readonly atMs: number } | undefined
+  point?: (BeforeUpdate & { readonly of: string; readonly atMs: number }) | undefined
 }
 
 const memories = memory(() => new Map<string, Memory>())
@@ -169,9 +171,7 @@ function factsOf(
     loads: own.trials.loads,
     hasImages: (host) => own.fetched.has(holding(host, target?.images ?? [])),
     pointOf: (vm) =>
-      point?.of === stateOf(vm, target) && ports.clock.nowMs() - point.atMs < POINT_MS
-        ? point.disks
-        : undefined,
+      point?.of === stateOf(vm, target) && ports.clock.nowMs() - point.atMs < POINT_MS ? point : undefined,
     lingerMs: ({ id }) => {
       const sinceMs = own.trials.lingering.get(id)
       return sinceMs === undefined ? undefined : ports.clock.nowMs() - sinceMs
@@ -240,10 +240,16 @@ function* makePoint(own: Memory, vm: SiteVm, spec: string, target: Target): Rout
   refuseIf(siteRefuses(own.context, vm, spec) ?? hostRefuses(own.context, vm, spec))
   const of = stateOf(vm, target)
   const atMs = clock.nowMs()
-  const { disks } = yield* ask(own.context, vm.host, 'fleet.point', { name: vm.id })
+  const { disks, hasSign = false } = yield* ask(
+    own.context,
+    vm.host,
+    'fleet.point',
+    { name: vm.id },
+    { timeoutMs: POINT_ANSWER_MS },
+  )
   if (disks === undefined) return
   yield* sleep(Math.max(0, atMs + ANNOUNCE_MS - clock.nowMs()))
-  own.point = { of, disks, atMs }
+  own.point = { of, disks, hasSign, atMs }
 }
 
 const holding = (host: PeerId | undefined, images: DiskState): string => `${host} ${imagesOf(images).join()}`

@@ -11,6 +11,7 @@ import type { Member } from '../../state/site-fleets.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { catchUp } from '../../toolkit/logs.ts'
+import { type BootTrial, HOLD_MS, judgeBoot, type Life } from '../../vm/boot-trial.ts'
 import { LOAD_MS, LOADS_KEPT } from './rules/counts.ts'
 import { isStoppedByFleet, isToRun } from './rules/members.ts'
 import type { Trial } from './rules/site-steps.ts'
@@ -38,6 +39,8 @@ export class Trials {
    * answer, if that answer had a result.
    */
   readonly #trials = new Map<number, Trial & { readonly key: string; readonly atMs: number | undefined }>()
+  /** The signs of life of the fleet's VMs, by index. Unlike the results of checks, they outlast a phase. */
+  readonly #boots = new Map<number, BootTrial & { readonly key: string }>()
   #cpu = { count: 0, atMs: -Infinity, used: new Map<VmId, { seconds: number; atMs: number }>() }
 
   constructor(context: Context) {
@@ -54,18 +57,31 @@ export class Trials {
   *check(placed: Placed): Routine {
     const { member } = placed
     const key = this.#keyOf(member)
-    const { why, ...facts } = yield* this.#tryChecks(placed)
+    const { life, why: fault, ...facts } = yield* this.#tryChecks(placed)
     const { failingMs = member.failingMs ?? 0, passingMs, why: last = '' } = this.of(member) ?? {}
     const nowMs = this.#context.ports.clock.nowMs()
     const gapMs = Math.min(GAP_MS_MAX, nowMs - (this.#trials.get(member.index)?.atMs ?? nowMs))
+    const boot = life && this.#judgeBoot(member, life, nowMs)
+    const why = boot === undefined ? fault : whyFailing(member, boot, fault)
+    // Each reset uses up a part of the deadline, so that the trial of a guest that keeps restarting ends.
+    const lostMs = boot?.wasReset ? Math.max(gapMs, HOLD_MS) : gapMs
     this.#trials.set(member.index, {
       ...facts,
+      boot,
       key,
       atMs: why === undefined ? undefined : nowMs,
-      failingMs: failingMs + (why ? gapMs : 0),
+      failingMs: failingMs + (why ? lostMs : 0),
       passingMs: why === '' ? (passingMs ?? -gapMs) + gapMs : undefined,
       why: why || last,
     })
+  }
+
+  #judgeBoot(member: Member, life: Life, nowMs: number): BootTrial {
+    const key = this.#keyOf({ ...member, phase: 'checking' })
+    const before = this.#boots.get(member.index)
+    const boot = judgeBoot(before?.key === key ? before : undefined, life, nowMs)
+    this.#boots.set(member.index, { ...boot, key })
+    return boot
   }
 
   *#tryChecks(placed: Placed): Routine<Answer<'fleet.check'>> {
@@ -77,11 +93,11 @@ export class Trials {
     // A check's result says nothing about the fleet's revision if the label of the VM's disks shows that they are not
     // the disks that the fleet expects.
     if (!reply.ok || isUnexpected(reply.value.label, vm, member)) return {}
-    const { why, ...facts } = reply.value
+    const { life: _, why, ...facts } = reply.value
     if (!isToRun(placed)) return facts
     if (why !== '' || member.phase !== 'checking' || !member.has.checks.includes(MESH)) return reply.value
     const read = yield* attempt(catchUp(context, 'mesh'))
-    return { ...facts, why: read.ok ? '' : 'the site does not reach the mesh' }
+    return { ...reply.value, why: read.ok ? '' : 'the site does not reach the mesh' }
   }
 
   noteStops(all: readonly Placed[]): void {
@@ -128,4 +144,16 @@ export class Trials {
     const origin = this.#context.agreement.site.state.vms[vm]?.origin?.id
     return `${vm} ${origin} ${phase} ${has.revision} ${has.digest}`
   }
+}
+
+/**
+ * Returns why a running guest does not pass at present, or an empty string. A guest without any sign of life passes,
+ * unless it or the guest before it has given one.
+ * @param fault The result of its checks.
+ */
+function whyFailing({ sign }: Member, boot: BootTrial, fault = ''): string {
+  if (boot.state === 'failed') return boot.why
+  if (fault !== '') return fault
+  if (boot.wasReset) return 'it keeps restarting'
+  return boot.state === 'silent' && (boot.hasGivenSign || sign === 'expected') ? boot.why : ''
 }

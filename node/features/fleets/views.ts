@@ -77,7 +77,10 @@ export function fleetMetrics(
   }
 }
 
-function progressOf(fleet: MeshFleet, { isComplete, verdict }: Survey): Pick<FleetView, 'state' | 'why'> {
+function progressOf(
+  fleet: MeshFleet,
+  { isComplete, verdict }: Survey,
+): Pick<FleetView, 'awaitsPromotion' | 'state' | 'why'> {
   const newest = fleet.revisions.at(-1)
   const names = listed(verdict?.sites ?? [])
   if (newest?.end === 'withdrawn')
@@ -91,6 +94,10 @@ function progressOf(fleet: MeshFleet, { isComplete, verdict }: Survey): Pick<Fle
       : { state: 'paused', why: 'an operator has paused it' }
   const state = candidateOf(fleet) ? 'rolling' : 'stable'
   if (!isComplete) return { state, why: 'this peer has not fetched the table of sites yet' }
+  if (verdict?.step === 'ask') {
+    const why = `its guests at ${names} give no sign of life, so Godwit cannot tell whether they work`
+    return { state: 'stalled', why, awaitsPromotion: true }
+  }
   if (verdict?.step === 'stall')
     return { state: 'stalled', why: `too few sites have passed; unavailable: ${names}` }
   return { state, why: verdict?.step === 'wait' ? `waits for ${names}` : '' }

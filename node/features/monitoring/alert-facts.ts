@@ -1,14 +1,21 @@
 /**
- * Collects the facts for alerts, and decides whether this peer sends the alerts of its site. The sender is the
- * reachable peer with the lowest id that has alerts configured. One site, which is chosen in the same way, also watches
- * the other sites.
+ * Collects the facts for alerts, and decides which of them this peer sends:
+ *
+ *   a condition of                   is sent by
+ *   a site with alert targets        the reachable peer of that site with the lowest id that has targets
+ *   any other site, or the mesh      that peer of the watching site: the reachable site with targets that has the lowest id
+ *
+ * A limited site watches only while it reaches no trusted site with targets, and never reports for another site.
  */
-import { type Condition, conditionsOf } from '../../observation/alerts/conditions.ts'
-import { peersOfSite } from '../../state/mesh.ts'
+import { type Condition, conditionsOf, isLost, sourceOf } from '../../observation/alerts/conditions.ts'
+import type { Duty } from '../../observation/alerts/schedule.ts'
+import type { VmView } from '../../rpc/views.ts'
+import { peersOfSite, siteNamed } from '../../state/mesh.ts'
+import { isLimited } from '../../state/site-rights.ts'
 import { showMetering } from '../mesh/metering.ts'
 import { showFleets } from '../fleets/views.ts'
 import { showPeers } from '../mesh/show.ts'
-import { vmViewer } from '../vms/list.ts'
+import { showVms, vmViewer } from '../vms/list.ts'
 import type { Context } from './context.ts'
 
 const HOUR_MS = 3_600_000
@@ -49,27 +56,56 @@ export function alertConditions(context: Context, starts: VmStarts): Condition[]
     if (seen?.sample.wallMs === undefined) return undefined
     return ownAheadMs + seen.sample.wallMs + seen.ageMs - nowMs
   }
-  const isWatcher = watchesSites(context)
+  const sites = coveredSites(context)
+  const isFar = ({ site: name }: VmView): boolean =>
+    name !== siteName && sites.some((each) => each.name === name)
+  const own = Object.values(agreement.site.state.vms).map(vmViewer(context))
+  const far = sites.length > 1 ? showVms(context).filter(isFar) : []
   return conditionsOf(
     {
       nowMs,
       site: siteName,
       peers: showPeers(context).map((peer) => ({ ...peer, clockAheadMs: aheadOf(peer.id) })),
       starts: starts.since(nowMs - HOUR_MS, (peer) => near.has(peer)),
-      vms: Object.values(agreement.site.state.vms)
-        .map(vmViewer(context))
-        .filter(({ hostState }) => hostState === 'alive' || hostState === 'suspect'),
-      sites: Object.values(agreement.mesh.state.sites)
-        .filter(({ id }) => id === site || (isWatcher && observation.digest(id)?.digest.alerts !== true))
-        .map(({ id, name }) => ({ name, ...showMetering(context, id) })),
-      watchesSites: isWatcher,
-      fleets: isWatcher ? showFleets(context) : [],
+      vms: [...own, ...far].filter(({ hostState }) => hostState === 'alive' || hostState === 'suspect'),
+      sites: sites.map(({ id, name }) => ({ name, ...showMetering(context, id) })),
+      fleets: showFleets(context),
     },
     config.alerts,
   )
 }
 
-export function isAlertReporter({ agreement, config, observation }: Context): boolean {
+/** Returns this site and, if it is trusted, the sites without alert targets. */
+function coveredSites({ agreement: { mesh }, config, observation }: Context): { id: string; name: string }[] {
+  const { site: own } = config.identity
+  return Object.values(mesh.state.sites).filter(
+    ({ id }) => id === own || (!isLimited(mesh.state, own) && observation.digest(id)?.digest.alerts !== true),
+  )
+}
+
+/** Returns what this peer does about each condition at present. */
+export function alertDuties(context: Context): (condition: Condition) => Duty {
+  const { agreement, config, observation } = context
+  const isReporter = isSiteReporter(context)
+  const isWatcher = isReporter && watchesSites(context)
+  const covered = new Set(coveredSites(context).map(({ name }) => name))
+  const peers = Map.groupBy(showPeers(context), ({ site }) => site)
+  const isSilent = (name: string): boolean =>
+    peers.get(name)?.every(isLost) === true ||
+    (peers.has(name) && observation.digest(siteNamed(agreement.mesh.state, name)?.id ?? '') === undefined)
+  return (condition) => {
+    const source = sourceOf(condition)
+    const isOfFleet = condition.rule === 'fleet-site-behind'
+    if (source === config.identity.siteName)
+      return (isOfFleet ? isWatcher : isReporter) ? 'reporter' : 'standby'
+    if (source !== undefined && isSilent(source)) return 'unknown'
+    // The alerts of a site that was removed are resolved by the peer that has sent them.
+    const isCovered = source === undefined || isOfFleet || covered.has(source) || !peers.has(source)
+    return isWatcher && isCovered ? 'reporter' : 'standby'
+  }
+}
+
+function isSiteReporter({ agreement, config, observation }: Context): boolean {
   const { peer: self, site } = config.identity
   return peersOfSite(agreement.mesh.state, site).every(
     (peer) =>
@@ -80,11 +116,11 @@ export function isAlertReporter({ agreement, config, observation }: Context): bo
 }
 
 function watchesSites({ agreement, config, observation }: Context): boolean {
-  const { mesh } = agreement
+  const { state } = agreement.mesh
   const { site: own } = config.identity
-  const isReachable = (site: string): boolean =>
-    peersOfSite(mesh.state, site).some((peer) => observation.liveness.reachability(peer).reachable)
-  return Object.keys(mesh.state.sites).every(
-    (site) => site >= own || observation.digest(site)?.digest.alerts !== true || !isReachable(site),
-  )
+  const rankOf = (site: string): string => `${Number(isLimited(state, site))} ${site}`
+  const canWatch = (site: string): boolean =>
+    observation.digest(site)?.digest.alerts === true &&
+    peersOfSite(state, site).some((peer) => observation.liveness.reachability(peer).reachable)
+  return Object.keys(state.sites).every((site) => rankOf(site) >= rankOf(own) || !canWatch(site))
 }

@@ -2,7 +2,7 @@
 import { Alerts, type Delivery, pauseMsOf } from '../../observation/alerts/alerts.ts'
 import { memory } from '../../toolkit/feature.ts'
 import type { Loop } from '../../toolkit/loops.ts'
-import { alertConditions, isAlertReporter, VmStarts } from './alert-facts.ts'
+import { alertConditions, alertDuties, VmStarts } from './alert-facts.ts'
 import type { Context } from './context.ts'
 
 const LOOK_MS = 10_000
@@ -17,7 +17,7 @@ const watchOf = memory((context: Context) => {
     peerName,
     siteName,
     conditions: () => alertConditions(context, starts),
-    isReporter: () => isAlertReporter(context),
+    duties: () => alertDuties(context),
   })
   return { alerts, pauseMs: START_MS }
 })

@@ -4,6 +4,7 @@ import { type Loads, loadViews } from './load.ts'
 import { showPeers } from '../mesh/show.ts'
 import { listedVms } from '../vms/list.ts'
 import { isInSync } from '../../vm/copy-advice.ts'
+import { type Loss, lostSeconds } from '../../vm/loss.ts'
 import type { Context } from './context.ts'
 
 export type LoadMetric = Extract<
@@ -29,6 +30,8 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
   const ofVms = (value: (vm: View) => number | null | undefined) =>
     vms.map((each) => ({ vm: each.name, site: each.site, host: each.host, value: value(each) ?? Number.NaN }))
   const ratio = (percent: number | null): number | null => (percent === null ? null : percent / 100)
+  const lost = (loss: Loss | undefined): number | undefined =>
+    loss && lostSeconds(loss, context.ports.clock.wallMs())
   return {
     godwit_host_cpu_ratio: ofHosts(({ cpu }) => ratio(cpu)),
     godwit_host_steal_ratio: ofHosts(({ steal }) => ratio(steal)),
@@ -41,6 +44,8 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
       const health = listed.get(id)?.health
       return health && Number(health.state === 'healthy')
     }),
+    godwit_vm_host_loss_seconds: ofVms(({ id }) => lost(listed.get(id)?.loss?.host)),
+    godwit_vm_site_loss_seconds: ofVms(({ id }) => lost(listed.get(id)?.loss?.site)),
     godwit_vm_replica_age_seconds: ofVms(
       ({ id }) =>
         Math.max(0, context.ports.clock.wallMs() - Date.parse(listed.get(id)?.safeAt ?? '')) / 1_000,

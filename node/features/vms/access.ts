@@ -20,6 +20,7 @@ import type { Context, Handlers } from './context.ts'
 import { shellOf } from '../../vm/check-text.ts'
 import { membersOf } from '../../vm/container-members.ts'
 import { sharesKernel } from '../../vm/runtimes.ts'
+import type { Life } from '../../vm/boot-trial.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { EMULATED_BOOT_MS, GUEST_BOOT_MS } from '../../../protocols/limits.ts'
 import { defaultUserIn } from '../../vm/cloud-defaults.ts'
@@ -97,6 +98,11 @@ export const GUEST_ACCESS = {
       guestAddresses(ports.guestAccess.guests, guestOf(context, vm), host, resume),
     )
     return { ...found, atNextStart: atNextStart(context, vm) }
+  },
+
+  *'vm.life'(context, call) {
+    const { id, name } = yield* atHost(context, call, ANSWER_MS)
+    return yield* waitFor<Life>((done) => context.ports.guestAccess.guests.life({ id, name }, done))
   },
 
   'vm.screen': (context, call) => admit(context, call, { kind: 'screen' }),

@@ -33,6 +33,7 @@ import { whyMisread } from '../../vm/protection.ts'
 import { ruleForReplicas, ruleInForce, saysWhatItInherits } from '../../vm/rule-kinds.ts'
 import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../../vm/spec-conflicts.ts'
 import { digestOf } from '../../vm/spec-digest.ts'
+import { notingRename } from '../../vm/applied-spec.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { namedSpecOf, specOf, writeSpec } from '../../vm/stored-spec.ts'
@@ -260,7 +261,7 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   const { id } = vm
   const before = namedSpecOf(vm)
   const spec = nextSpec(context, vm, learnt, params)
-  const text = writeSpec(spec)
+  const text = writeSpec(notingRename(id, before, spec))
   refuseIf(whyLocked(agreement.site.state, vm, spec) ?? siteRefuses(context, vm, text))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state, wanted } = showVm(context, vm)

@@ -2,6 +2,7 @@
  * Handles `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the
  * log.
  */
+import type { Failure } from '../../../protocols/errors.ts'
 import { EARLY_STARTS, FLEETS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -51,6 +52,7 @@ import { whyNoOtherSite, whyNotAutomatic } from './automatic-failover.ts'
 import { createElsewhere, siteAsked } from './create-away.ts'
 import { missingProtection, specWarnings } from './spec-warnings.ts'
 import { saysWhatItInherits } from '../../vm/rule-kinds.ts'
+import { wasRenamedFrom } from '../../vm/applied-spec.ts'
 import { extendedRule, whyNotInherited } from './own-rule.ts'
 import type { Context, Handlers } from './context.ts'
 import { driverOf, isContainer, QEMU } from '../../vm/runtimes.ts'
@@ -166,6 +168,7 @@ export function* createNew(
   const disks = checkedDisks(context, spec, foreign)
   const place = { site: context.config.identity.site, hosts: state.hosts }
   if (dryRun || spec.disks.some((disk) => disk.volume)) refuseIf(nameTaken(state, id ?? '', spec.name))
+  if (spec.applied !== undefined) refuseIf(whyRenamed(context, spec.name))
   refuseIf(whyNotHeld(state, id ?? '', { spec: JSON.stringify(spec) }))
   refuseIf(whyNoReplicas(context.agreement.mesh.state, place, spec.protect))
   refuseIf(whyNotAutomatic(state, spec) ?? whyNoOtherSite(context, id ?? '', spec))
@@ -389,4 +392,19 @@ export function checkedDisks(
   const dependency = spec.dependsOn.find(isMissing)
   if (dependency !== undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: dependency })
   return disks
+}
+
+/** Refuses to create a file's VM a second time after it was renamed. */
+function whyRenamed({ agreement, config }: Context, name: string): Failure | undefined {
+  const vm = Object.values(agreement.site.state.vms).find(
+    (each) => !each.deleting && wasRenamedFrom(each.id, specOf(each), name),
+  )
+  const place = `${config.identity.siteName}/${vm?.name}`
+  return (
+    vm && {
+      code: 'USAGE',
+      why: `the VM that a file has made as ${name} was renamed to ${vm.name}`,
+      next: `write ${vm.name} into its file and apply that, or godwit vm rename ${place} ${name}`,
+    }
+  )
 }

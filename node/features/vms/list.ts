@@ -22,6 +22,8 @@ import { createdAt } from '../../observation/vm-facts.ts'
 import { inProject, projectOf } from '../../state/projects.ts'
 import { runOf } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import { peersNamed } from '../../state/replica-targets.ts'
+import { type Holder, lossesOf, lostMsFrom } from '../../vm/loss.ts'
 import type { Context } from './context.ts'
 import { hostState } from '../../observation/host-status.ts'
 import type { Cause } from '../../../protocols/causes.ts'
@@ -165,7 +167,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
     const { copy: reported, ...marks } = marksOf(host.here ? view : told)
     const copy =
       (isHostSilent(host.state) ? copyByLog(context, vm) : reported) ?? copyWithoutRule(context, vm)
-    return {
+    return withLoss(context, {
       id: vm.id,
       name: vm.name,
       ...inProject(projectOf(vm)),
@@ -190,7 +192,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       hostState: host.state,
       ageMs,
       stale: agreed.stale || (!host.here && (told === undefined || ageMs > STALE_MS)),
-    }
+    })
   }
 }
 
@@ -265,18 +267,22 @@ function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   const seen = id === config.identity.site ? undefined : observation.digest(id)
   if (site === undefined || seen === undefined) return entries
   const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView =>
-    withArmingByLog(context, id, {
-      ...vm,
-      why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
-      // Another site's digest (its summary of VMs and hosts) has no job ids, so the id comes from the mesh's log, which
-      // has every move between sites.
-      job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
-      site,
-      createdAt: createdAt(vm.id),
-      hostState: hostState(context, vm.hostId),
-      ageMs,
-      stale: isLate || isHostSilent(hostState(context, vm.hostId)),
-    })
+    withArmingByLog(
+      context,
+      id,
+      withLoss(context, {
+        ...vm,
+        why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
+        // Another site's digest (its summary of VMs and hosts) has no job ids, so the id comes from the mesh's log, which
+        // has every move between sites.
+        job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
+        site,
+        createdAt: createdAt(vm.id),
+        hostState: hostState(context, vm.hostId),
+        ageMs,
+        stale: isLate || isHostSilent(hostState(context, vm.hostId)),
+      }),
+    )
   const { ageMs = 0, vms: asked } = observation.moreVms(id) ?? {}
   for (const vm of asked?.values() ?? [])
     entries.set(vm.id, { id: vm.id, site, name: vm.name, view: () => view(vm, ageMs, ageMs > STALE_MS) })
@@ -290,8 +296,31 @@ function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   return entries
 }
 
+/** Adds what a VM would lose, as this peer sees the holders of its copies. */
+function withLoss(context: Context, vm: VmView): VmView {
+  const { state } = context.agreement.mesh
+  const holderOf = (peer: string): Holder | undefined => {
+    const id = peer in state.peers ? peer : peersNamed(state, peer, state.peers[vm.hostId]?.site ?? '')[0]
+    const site = state.sites[state.peers[id ?? '']?.site ?? '']?.name
+    return id === undefined || site === undefined
+      ? undefined
+      : { site, answers: !isHostSilent(hostState(context, id)) }
+  }
+  return { ...vm, loss: lossesOf(vm, holderOf) }
+}
+
 /** The defaults for the fields of a VM that a digest does not contain. */
 const UNREPORTED = { why: '', labels: {}, job: '', cpuSeconds: null, memoryBytes: null }
+
+/** Returns the writes that a VM loses if it comes back from its point of `pointMs`. Its host was last heard at `heardMs`. */
+export const lostMsOf = (context: Context, vm: VmId, pointMs: number, heardMs: number): number =>
+  lostMsFrom(
+    listedVms(context)
+      .find(({ id }) => id === vm)
+      ?.view().loss,
+    pointMs,
+    heardMs,
+  )
 
 /** Returns whether the VM's host is lost, or has lost the disks of which a standby has a copy. */
 export const isLostAtHost = (context: Context, vm: SiteVm): boolean =>

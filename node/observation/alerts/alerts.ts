@@ -8,7 +8,7 @@ import { must } from '../../../protocols/outcome.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Condition } from './conditions.ts'
-import { type Fired, firedOf, newSchedule, type Notice, resume, step } from './schedule.ts'
+import { type Duty, type Fired, firedOf, newSchedule, type Notice, resume, step } from './schedule.ts'
 import type { AlertMessage, AlertTarget } from './target.ts'
 import { codec } from '../../../protocols/codec.ts'
 import { readable } from '../../../protocols/features.ts'
@@ -26,7 +26,8 @@ type Dependencies = {
   readonly peerName: string
   readonly siteName: string
   conditions(): Condition[]
-  isReporter(): boolean
+  /** Returns what this peer does about each condition at present. */
+  duties(): (condition: Condition) => Duty
 }
 
 /** The delays between the attempts to deliver one message. */
@@ -67,7 +68,7 @@ export class Alerts {
 
   look(): void {
     const { clock } = this.#ports
-    const notices = step(this.#schedule, clock.nowMs(), this.#deps.conditions(), this.#deps.isReporter())
+    const notices = step(this.#schedule, clock.nowMs(), this.#deps.conditions(), this.#deps.duties())
     this.#save()
     if (notices.length === 0) return
     const message = this.#messageOf(notices)

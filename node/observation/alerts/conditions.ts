@@ -32,16 +32,13 @@ export type Facts = {
   readonly peers: readonly Peer[]
   /** VMs of this site, and how often each was started in the last hour. */
   readonly starts: readonly { readonly name: string; readonly count: number }[]
-  /** VMs of this site whose host answers. */
+  /** The VMs of `sites` whose hosts answer. */
   readonly vms: readonly Pick<
     VmView,
-    'backupFault' | 'copy' | 'health' | 'host' | 'name' | 'takeover' | 'unprotected' | 'wanted'
+    'backupFault' | 'copy' | 'health' | 'host' | 'name' | 'site' | 'takeover' | 'unprotected' | 'wanted'
   >[]
-  /** This site and, if it watches other sites, the sites that send no alerts themselves. */
+  /** This site and, if it is trusted, the sites that send no alerts themselves. */
   readonly sites?: readonly Pick<SiteView, 'budget' | 'name'>[]
-  /** Whether this site sends the alert when another site is unreachable. */
-  readonly watchesSites: boolean
-  /** The status of the fleets, present only if this site watches the other sites. */
   readonly fleets?: readonly FleetStatus[]
 }
 
@@ -57,18 +54,19 @@ type Rule = keyof typeof rules
 type Found = readonly [subject: string, text: string]
 
 const placeOf = ({ name, site }: Peer): string => `${site}/${name}`
-const isLost = ({ state }: Peer): boolean => state === 'unreachable' || state === 'lost'
-const ownOf = ({ peers, site }: Facts): Peer[] => peers.filter((peer) => peer.site === site)
+export const isLost = ({ state }: Peer): boolean => state === 'unreachable' || state === 'lost'
+const coveredOf = ({ peers, site, sites = [] }: Facts): Peer[] =>
+  peers.filter((peer) => peer.site === site || sites.some(({ name }) => name === peer.site))
 
 /**
- * Makes a rule that checks each VM of this site. `say` gets the VM and its full name, and returns a text if the
+ * Makes a rule that checks each VM. `say` gets the VM and its full name, and returns a text if the
  * condition holds.
  */
 const eachVm =
   (say: (vm: Facts['vms'][number], name: string) => string | false | undefined) =>
-  ({ site, vms }: Facts): Found[] =>
+  ({ vms }: Facts): Found[] =>
     vms.flatMap((vm) => {
-      const name = `${site}/${vm.name}`
+      const name = `${vm.site}/${vm.name}`
       const text = say(vm, name)
       return text ? [[name, text]] : []
     })
@@ -96,21 +94,19 @@ const budgetIn =
 
 const failedCheck =
   (states: readonly string[]) =>
-  ({ peers, sites = [] }: Facts): Found[] =>
-    peers
-      .filter((peer) => sites.some(({ name }) => name === peer.site))
-      .flatMap((peer) =>
-        (peer.failedChecks ?? [])
-          .filter(({ state }) => states.includes(state))
-          .map(({ name, state, why }) => [
-            `${placeOf(peer)}/${name}`,
-            `the check ${name} of ${placeOf(peer)} is ${state}: ${why}`,
-          ]),
-      )
+  (facts: Facts): Found[] =>
+    coveredOf(facts).flatMap((peer) =>
+      (peer.failedChecks ?? [])
+        .filter(({ state }) => states.includes(state))
+        .map(({ name, state, why }) => [
+          `${placeOf(peer)}/${name}`,
+          `the check ${name} of ${placeOf(peer)} is ${state}: ${why}`,
+        ]),
+    )
 
 const rules = {
   'disk-full': (facts: Facts, { diskFullDays }: AlertLimits): Found[] =>
-    ownOf(facts).flatMap((peer) => {
+    coveredOf(facts).flatMap((peer) => {
       const { diskFullAt } = peer
       if (diskFullAt === null || Date.parse(diskFullAt) - facts.nowMs > diskFullDays * DAY) return []
       return [[placeOf(peer), `the disk of ${placeOf(peer)} will be full on ${diskFullAt.slice(0, 16)} UTC`]]
@@ -122,18 +118,18 @@ const rules = {
         : [],
     ),
   'peer-lost': (facts: Facts): Found[] =>
-    ownOf(facts).flatMap((peer) =>
+    coveredOf(facts).flatMap((peer) =>
       // A drained peer is off for maintenance, so it causes no alert.
       isLost(peer) && !peer.draining ? [[placeOf(peer), `peer ${placeOf(peer)} does not answer`]] : [],
     ),
-  'site-lost': ({ peers, site, watchesSites }: Facts): Found[] =>
+  'site-lost': ({ peers, site }: Facts): Found[] =>
     [...Map.groupBy(peers, (peer) => peer.site)].flatMap(([name, all]) =>
-      watchesSites && name !== site && all.every(isLost)
+      name !== site && all.every(isLost)
         ? [[name, `no peer of site ${name} answers, as seen from ${site}`]]
         : [],
     ),
   'clock-off': (facts: Facts, { clockMinutes }: AlertLimits): Found[] =>
-    ownOf(facts).flatMap((peer) => {
+    coveredOf(facts).flatMap((peer) => {
       const { clockAheadMs = 0 } = peer
       const how = Math.abs(clockAheadMs) >= clockMinutes * MINUTE ? describeClock(clockAheadMs) : undefined
       return how === undefined ? [] : [[placeOf(peer), `the clock of ${placeOf(peer)} is ${how}`]]
@@ -144,7 +140,9 @@ const rules = {
   'budget-spent': budgetIn(['spent'], 'spent'),
   'replica-late': unprotected('late', (vm) => `a replica of VM ${vm} is late`),
   'backup-failed': eachVm(
-    ({ backupFault: fault }, vm) => fault && `a ${fault.kind} of VM ${vm} has failed: ${fault.why}`,
+    ({ backupFault: fault }, vm) =>
+      fault &&
+      `a ${fault.kind === 'verify' ? 'verification of the backups' : fault.kind} of VM ${vm} has failed: ${fault.why}`,
   ),
   'vm-unhealthy': eachVm(({ health }, vm) => isIll(health) && `VM ${vm} is unhealthy: ${health?.why}`),
   'protection-paused': unprotected('paused', (vm) => `no recovery points of VM ${vm} are made`),
@@ -176,6 +174,10 @@ const LIMIT_OF: Readonly<Partial<Record<Rule, keyof AlertLimits>>> = {
   'site-lost': 'lostMinutes',
   'clock-off': 'clockMinutes',
 }
+
+/** Returns the site whose own reports show a condition, or undefined if every site can see it. */
+export const sourceOf = ({ rule, subject }: Condition): string | undefined =>
+  rule === 'site-lost' || rule === 'rollout-stopped' ? undefined : subject.split('/')[0]
 
 export const conditionsOf = (facts: Facts, limits: AlertLimits): Condition[] =>
   (Object.keys(rules) as Rule[]).flatMap((rule) => {

@@ -1,5 +1,5 @@
 /**
- * Decides when an alert is sent. All peers of a site that send alerts watch the same conditions, and one of them is the
+ * Decides when an alert is sent. All peers that could send an alert watch its condition, and one of them is the
  * reporter:
  *
  *   begun ──lasts for holdMs──▶ reported as firing ──gone for CALM_MS──▶ reported as resolved
@@ -64,28 +64,37 @@ export function resume({ open }: Schedule, fired: readonly Fired[], nowMs: numbe
 const idOf = ({ rule, subject }: Condition): string => `${rule} ${subject}`
 
 /**
- * Updates the schedule, and returns the notices to send now in one message. `isReporter` says whether this peer reports
- * for its site.
+ * What this peer does about a condition: it is its `reporter`, it is a `standby` for another reporter, or the condition is
+ * `unknown` because its site is silent. An unknown condition stays as it was.
  */
+export type Duty = 'reporter' | 'standby' | 'unknown'
+
+/** Updates the schedule, and returns the notices to send now in one message. */
 export function step(
   schedule: Schedule,
   nowMs: number,
   conditions: readonly Condition[],
-  isReporter: boolean,
+  dutyFor: (condition: Condition) => Duty,
 ): Notice[] {
   const { open } = schedule
   for (const condition of conditions) {
     const id = idOf(condition)
     const known = open.get(id)
     if (known !== undefined) Object.assign(known, { condition, seenMs: nowMs })
-    else if (open.size < OPEN_MAX)
+    else if (open.size < OPEN_MAX && dutyFor(condition) !== 'unknown')
       open.set(id, { condition, sinceMs: nowMs, seenMs: nowMs, isReported: false })
   }
   schedule.sentMs = schedule.sentMs.filter((at) => nowMs - at < HOUR_MS)
   const last = schedule.sentMs.at(-1) ?? Number.NEGATIVE_INFINITY
-  const maySend = isReporter && nowMs - last >= BETWEEN_MS && schedule.sentMs.length < MESSAGES_PER_HOUR_MAX
+  const maySend = nowMs - last >= BETWEEN_MS && schedule.sentMs.length < MESSAGES_PER_HOUR_MAX
   const notices: Notice[] = []
   for (const [id, each] of open) {
+    const duty = dutyFor(each.condition)
+    if (duty === 'unknown') {
+      each.seenMs = nowMs
+      continue
+    }
+    const isReporter = duty === 'reporter'
     const { condition, seenMs, sinceMs } = each
     const isOver = nowMs - seenMs >= CALM_MS
     const isReported = each.isReported || (isOver && each.wasReported === true)

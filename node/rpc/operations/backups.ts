@@ -5,10 +5,11 @@
  */
 import { z } from 'zod'
 import { point } from '../../../protocols/points.ts'
+import { backupFindings } from '../../../storage/backup-findings.ts'
 import { backupPlace } from '../../vm/spec-backups.ts'
 import { backupRule, drillCheck, keepRule } from '../../vm/spec-protection.ts'
 import { CHOICE, shaped } from './points.ts'
-import { flag, nothing, type Rows, startsJob, typedName, VM_ID } from './row.ts'
+import { flag, nothing, onVm, type Rows, startsJob, typedName, VM_ID } from './row.ts'
 import { causeView } from '../cause-view.ts'
 import { fileAction, guestPath, ticket, visit } from './vm-access.ts'
 
@@ -146,6 +147,12 @@ export const BACKUP_QUESTIONS = {
     askers: 'mesh',
     changes: true,
   },
+  /** Tells a VM's host all that the jobs of the peer `owner` have found wrong with the VM's backups. */
+  'backup.findings': {
+    params: z.strictObject({ name: vm, owner: z.string().max(64), findings: shaped(backupFindings) }),
+    answer: z.object({}),
+    ...onVm,
+  },
   /**
    * Asks the site of a VM that is gone to recreate it from a backup that `holder` has read. `peer` in the answer runs
    * the job.
@@ -178,6 +185,7 @@ export const BACKUP_QUESTIONS = {
       cause: causeView.optional(),
       drill: z.string().max(2_000),
       isPending: z.boolean().optional(),
+      newestMs: z.int().min(0).optional(),
     }),
     askers: 'mesh',
   },

@@ -7,6 +7,7 @@ import {
   IMAGE_BYTES_MAX,
   SOURCES_MAX,
 } from '../../../protocols/limits.ts'
+import { life } from './vm-access.ts'
 import { flag, IMAGE_ID, named, type Rows, typedName, VM_ID } from './row.ts'
 
 const atSite = named.extend({ site: typedName.optional().describe("this peer's site when absent") })
@@ -107,7 +108,11 @@ export const FLEET_SITE_QUESTIONS = {
     answer: hostProgress,
     askers: 'site',
   },
-  'fleet.point': { params: vm, answer: z.object({ disks: disks.optional() }), askers: 'site' },
+  'fleet.point': {
+    params: vm,
+    answer: z.object({ disks: disks.optional(), hasSign: z.boolean().optional() }),
+    askers: 'site',
+  },
   /**
    * Runs a VM's rollout checks. `why` in the answer is empty if the checks pass, and absent while the result is
    * unknown.
@@ -122,6 +127,7 @@ export const FLEET_SITE_QUESTIONS = {
       renewed: z.string().max(26).optional(),
       unfetched: z.string().max(26).optional(),
       saved: disks.optional(),
+      life: life.optional(),
       label: z.object({ revision: z.int(), renewal: z.string().max(26) }).optional(),
     }),
     askers: 'site',

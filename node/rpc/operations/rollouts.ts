@@ -25,6 +25,10 @@ const fleetView = z.object({
     .enum(['stable', 'rolling', 'paused', 'stalled', 'failed', 'withdrawn'])
     .describe('of its newest revision'),
   why: z.string(),
+  awaitsPromotion: z
+    .boolean()
+    .optional()
+    .describe('no boot was seen in the first wave, so an operator has to promote it'),
   since: z.string().nullable().describe('when the leader has paused or withdrawn it'),
   stable: number.nullable(),
   candidate: number.nullable().describe('the revision that is being rolled out'),

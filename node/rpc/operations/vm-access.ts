@@ -1,6 +1,7 @@
 /** Operations that reach into a guest (operations.ts). */
 import { z } from 'zod'
 import type { Channel } from '../../../protocols/transport.ts'
+import { DEAD_ENDS, SIGNS } from '../../vm/boot-trial.ts'
 import { flag, named, nothing, onVm, type Rows, typedName } from './row.ts'
 
 /** The shared parameters of access to a guest. `by` is the operator's name as it is shown to other operators. */
@@ -28,7 +29,22 @@ const entersGuest = {
   ...onVm,
 } as const
 
+/** A code of a later release counts as absent. */
+const codeOf = <T extends object>(table: T) =>
+  z
+    .enum(Object.keys(table) as (keyof T & string)[])
+    .optional()
+    .catch(undefined)
+
+/** One look at a running guest (node/vm/boot-trial.ts). */
+export const life = z.object({
+  boot: z.string().max(128).describe('changes with each start and each reset of the guest'),
+  sign: codeOf(SIGNS).describe('the sign of life that the guest has just given'),
+  deadEnd: codeOf(DEAD_ENDS).describe('where its boot has stopped'),
+})
+
 export const VM_ACCESS = {
+  'vm.life': { params: named, answer: life, kind: 'life', changes: false, ...onVm },
   'vm.logs': {
     params: named.extend({
       lines: z.int().min(1).max(1000).default(100),

@@ -5,6 +5,9 @@ import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { exists, fileFailure } from './durable.ts'
 
+/** A VM takes a few dozen files. A start that fails for lack of them frees some again, so the count rarely stays at 0. */
+const INODES_MIN = 32
+
 /**
  * Overwrites the file `probe` in a folder. Without `writesData` the file is only opened for writing and synced, which
  * does not wear flash storage, and still fails on a read-only file system.
@@ -32,7 +35,8 @@ async function probeFileSystem(path: string, writesData: boolean): Promise<void>
   // An overwrite needs no free block and no free inode. A file system that does not count them reports a total of 0.
   const { bavail, blocks, ffree, files } = await statfs(path)
   if (blocks > 0 && bavail === 0) throw new GodwitError({ code: 'DISK_FULL', path })
-  if (files > 0 && ffree === 0) throw new GodwitError({ code: 'IO', path, why: 'no inode is free' })
+  if (files > 0 && ffree <= Math.min(INODES_MIN, files / 64))
+    throw new GodwitError({ code: 'DISK_FULL', path, lacksInodes: true })
   await writeProbe(path, writesData).catch((error: unknown) => {
     throw new GodwitError(fileFailure(error, path))
   })

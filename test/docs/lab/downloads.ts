@@ -42,6 +42,7 @@ export async function writeTinyGuest(file: string): Promise<void> {
     randomBytes: 2 * 1024 ** 2,
     seed: 1,
     isVersatile: true,
+    givesSign: true,
     stepTicks: 36,
   })
   await convert(raw, file)

@@ -124,7 +124,7 @@ const { images } = publish(mesh, {
   sites: { cc: { values: { name: 'cc' }, wave: 1 } },
 })
 mesh.until('cc has the rollout', () => mesh.guests().length === 4, 120_000)
-mesh.run(15_000)
+mesh.run(40_000)
 
 /** What a limited site may ask about another one, by the reason. */
 const OPEN = {

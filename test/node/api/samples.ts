@@ -106,6 +106,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.snapshot.group': { names: ['web', 'db'] },
   'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
   'backup.revive': { point: POINT },
+  'backup.findings': { findings: [{ kind: 'verify', to: '/nas', why: 'damaged' }] },
   'replica.offer': { point: POINT, step: { after: POINT.id, deltas: [] } },
   'replica.settings': {
     settings: { vm: POINT.vm, epoch: EPOCH, serial: 1, nextPoint: 1, settings: '{}', wanted: 'running' },

@@ -100,31 +100,25 @@ test('a cut-off site and all its VMs have one time for their last report', (t) =
   )
 })
 
-test('a loss counts only the copies that would survive, and what was not read is unknown', (t) => {
-  const point = (minutes: number, ...holders: string[]) => ({
-    id: `${minutes}`,
-    at: new Date(-minutes * 60_000).toISOString(),
-    snapshot: '',
-    holders,
-  })
-  const points = [point(30, 'mast'), point(10, 'heron'), point(2, 'quay')]
+test("the console words the peer's answer about a loss, and what was not read is unknown", (t) => {
+  const at = new Date(-10 * 60_000).toISOString()
   const given: Protection = {
-    vm: { ...vmView, site: 'harbour', host: 'quay' },
-    moments: momentsOf(points, []),
+    vm: { ...vmView, loss: { host: { kind: 'since', at, from: 'replica' }, site: { kind: 'whole' } } },
+    moments: [],
     knowsPoints: true,
     knowsBackups: true,
     nowMs: 0,
-    siteOf: (holder) => (holder === 'mast' ? 'hill' : 'harbour'),
   }
   const losses = (change: Partial<Protection>): string =>
     Object.values(lossesOf({ ...given, ...change })).join('; ')
-  t.regex(losses({}), /^the last 10.min of writes; the last 30.min of writes$/)
-  t.is(losses({ moments: given.moments.slice(2) }), 'the whole VM; the whole VM')
-  t.is(losses({ moments: [], knowsBackups: false }), 'an unknown amount; an unknown amount')
-  t.regex(losses({ moments: momentsOf([], [{ ...point(5), place: '/mnt' }]) }), /if the backup survives$/)
-  const copied = { ...given.vm, copy: { state: 'armed' as const, at: 'heron', why: '' } }
-  t.regex(losses({ vm: copied }), /^no data;/)
-  t.regex(losses({ vm: { ...copied, stale: true } }), /^the last 10/)
+  t.regex(losses({}), /^the last 10.min of writes; the whole VM$/)
+  const backup = { id: '1', at, snapshot: '', place: '/mnt' }
+  t.regex(
+    losses({ moments: momentsOf([], [backup]) }),
+    /the whole VM, unless its backup of 10.min ago survives$/,
+  )
+  given.vm.loss = undefined
+  t.is(losses({}), 'an unknown amount; an unknown amount')
   t.like(
     layersOf({ ...given, moments: [], knowsPoints: false }),
     ['None', 'Unknown', 'None', 'Unknown'].map((value) => ({ value })),

@@ -2,6 +2,7 @@
 import { many, span } from '../../../endpoints/status/page/phrases.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import { describeCopy, isInSync } from '../../../vm/copy-advice.ts'
+import { describeLoss, type Loss, replicaAt } from '../../../vm/loss.ts'
 import { describeSiteFailover } from '../../../vm/site-failover.ts'
 import type { Moment } from './timeline.ts'
 
@@ -12,8 +13,6 @@ export type Protection = Pick<Answer<'vm.show'>, 'protect' | 'vm'> & {
   /** Whether all repositories that may have backups of the VM were read. */
   readonly knowsBackups: boolean
   readonly nowMs: number
-  /** Returns the site of a host that holds a point. */
-  readonly siteOf: (holder: string) => string | undefined
 }
 
 export type Layer = {
@@ -39,7 +38,8 @@ export function layersOf(given: Protection): Layer[] {
   }
   const faultOf = (kind: string) => (vm.unprotected?.kind === kind ? vm.unprotected.why : undefined)
   const points = moments.filter(({ holders }) => holders.length > 0)
-  const snapshots = many(points.filter(({ snapshot }) => snapshot !== '').length, 'snapshot')
+  const count = points.filter(({ snapshot }) => snapshot !== '').length
+  const snapshots = knowsPoints || count > 0 ? many(count, 'snapshot') : 'an unknown number of snapshots'
   const backup = moments.findLast(({ places }) => places.length > 0)
   const [rule] = protect.backups ?? []
   const backupDetail = rule ? `every ${rule.every} to ${rule.to}` : 'no schedule; as this peer knows'
@@ -77,23 +77,15 @@ function siteFailoverOf({ vm }: Protection): Layer[] {
   return [{ name, value: state === 'waits' ? 'Waits' : 'Not armed', detail: why, tone: 'warn' }]
 }
 
-/** Says what the loss of the VM's host would cost, and what the loss of its site would cost. */
-export function lossesOf(given: Protection): { host: string; site: string } {
-  const { knowsBackups, knowsPoints, moments, nowMs, siteOf, vm } = given
-  const since = (at: string): string => `the last ${span(nowMs - Date.parse(at))} of writes`
+/** Words what the loss of the VM's host would cost, and what the loss of its site would cost. */
+export function lossesOf({ moments, nowMs, vm }: Protection): { host: string; site: string } {
   const backup = moments.findLast(({ places }) => places.length > 0)
-  const loss = (survivor: string | undefined): string => {
-    if (survivor !== undefined) return since(survivor)
-    // A repository may be a folder on the very host that is lost, so a backup is no promise.
-    if (backup !== undefined) return `${since(backup.at)}, if the backup survives`
-    return knowsPoints && knowsBackups ? 'the whole VM' : 'an unknown amount'
-  }
-  const isOffSite = ({ holders }: Moment): boolean =>
-    holders.some((holder) => (siteOf(holder) ?? vm.site) !== vm.site)
-  return {
-    host: hasStandby(vm) ? 'no data' : loss(replicatedAt(given)),
-    site: loss(moments.findLast(isOffSite)?.at),
-  }
+  const words = (loss: Loss = { kind: 'unknown' }): string =>
+    describeLoss(loss, nowMs, span) +
+    (loss.kind === 'whole' && backup
+      ? `, unless its backup of ${span(nowMs - Date.parse(backup.at))} ago survives`
+      : '')
+  return { host: words(vm.loss?.host), site: words(vm.loss?.site) }
 }
 
 export const hasStandby = ({ copy, stale }: Protection['vm']): boolean => !stale && isInSync(copy)
@@ -102,5 +94,6 @@ export const hasStandby = ({ copy, stale }: Protection['vm']): boolean => !stale
 function replicatedAt({ moments, vm }: Protection): string | undefined {
   const isOther = (holder: string): boolean => holder !== vm.host && holder !== `${vm.site}/${vm.host}`
   const listed = moments.findLast(({ holders }) => holders.some(isOther))?.at
-  return (vm.safeAt ?? '') > (listed ?? '') ? vm.safeAt : listed
+  const confirmed = replicaAt(vm.loss)
+  return (confirmed ?? '') > (listed ?? '') ? confirmed : listed
 }

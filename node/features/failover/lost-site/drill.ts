@@ -1,7 +1,7 @@
 /**
  * `site recover --drill` tests whether the VMs of a site can be recovered, and leaves that site alone:
  *
- *   start a clone of each VM without a network, in order ─▶ run its checks ─▶ delete all clones
+ *   start a clone of each VM without a network, in order ─▶ see it boot ─▶ delete all clones
  *
  * The clones run at the same time, as after a real recovery. Each has a record of pending work, so it is also
  * deleted after a restart of this peer.
@@ -14,8 +14,8 @@ import type { Job, JobResult } from '../../../toolkit/jobs/runner.ts'
 import { isCommand } from '../../../vm/check-text.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
-import { cleanUpDrill, drillName, passedText, watchDrillVm } from '../../backups/drill.ts'
-import { keepReads } from '../../early-starts/drill-reads.ts'
+import { cleanUpDrill, drillName } from '../../backups/drill.ts'
+import { watchDrillVm } from '../../backups/drill-watch.ts'
 import { createFrom } from '../../points/copy.ts'
 import { resolvePoint } from '../../points/point-jobs.ts'
 import type { Plan, Step } from './plan.ts'
@@ -44,13 +44,10 @@ function* createClone(context: Context, job: Job, { found, vm }: Step): Routine<
 }
 
 function* checkClone(context: Context, job: Job, report: Report, { point, vm }: Step, id: string): Routine {
-  const checks = checksOf(specOf(point))
-  const startedMs = context.ports.clock.nowMs()
-  const checked = yield* attempt(watchDrillVm(context, job, { id, name: vm.name }, checks))
-  // A guest without checks counts as ready when it starts.
-  const readyMs = checks.length === 0 ? startedMs : context.ports.clock.nowMs()
-  if (checked.ok) yield* keepReads(context, id, vm.id)
-  report.add(vm, checked.ok ? ok(passedText(checks)) : checked, readyMs)
+  const terms = { checks: checksOf(specOf(point)), hasBooted: false }
+  const watched = yield* attempt(watchDrillVm(context, job, id, { ...point, name: vm.name }, terms))
+  if (watched.ok) report.add(vm, ok(watched.value.sign), watched.value.sinceMs)
+  else report.add(vm, watched)
 }
 
 /** The health checks and the checks of backup rules that need no network. */

@@ -40,6 +40,7 @@ import { type RecoveredVm, recoveredVms } from './recovered.ts'
 import { findRemains, type KnownVm, type Remains } from './remains.ts'
 import { whySealed } from './secrets.ts'
 import { fromAfar } from '../../early-starts/early-points.ts'
+import { lostMsOf } from '../../vms/list.ts'
 import type { Context } from '../context.ts'
 import { cheapestFirst } from '../../../../protocols/causes.ts'
 
@@ -212,7 +213,7 @@ function* placeAll(
       name: as,
       dependsOn: old.dependsOn.map((each) => names.get(each) ?? each),
     })
-    const lostMs = Math.max(0, Math.round((lastMs ?? ports.clock.wallMs()) - point.atMs))
+    const lostMs = lostMsOf(context, id, point.atMs, lastMs ?? ports.clock.wallMs())
     const vm = {
       ...NO_PLAN,
       id,

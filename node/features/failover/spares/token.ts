@@ -29,7 +29,7 @@ import { findHolders, type LogHolder, possibleHolders } from '../../mesh/log-hol
 import { showPeer } from '../../mesh/show.ts'
 import { findWitnessed } from '../../mesh/site-witness.ts'
 import { findPoints } from '../../points/catalog.ts'
-import { showVms } from '../../vms/list.ts'
+import { showVms, lostMsOf } from '../../vms/list.ts'
 import { CHECK_MS } from '../failover-site.ts'
 import { findRemains } from '../lost-site/remains.ts'
 import { newestVms } from './dropped-vms.ts'
@@ -157,7 +157,7 @@ function* findFate(context: Context, host: FoundHost, vm: Held['vms'][number]): 
     const isGone = fleet !== undefined && !hasCopies && !hasBackups
     return { name, how: isGone ? 'anew' : 'none', at: null, lostMs: null, hasBackups }
   }
-  const lostMs = Math.max(0, Math.round(lastHeardMs(context, host) - point.atMs))
+  const lostMs = lostMsOf(context, id, point.atMs, lastHeardMs(context, host))
   const remote = fromAfar(
     context,
     host.siteId,

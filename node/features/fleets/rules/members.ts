@@ -37,6 +37,14 @@ import type { Placed } from '../../../state/fleet-vms.ts'
 export type Entry = { head?: Head; member?: Member; change?: VmChange; dropped?: readonly LocalChange[] }
 export type Target = RenderedRevision & { readonly revision: number }
 
+/** What a VM's host has found just before an update. */
+export type BeforeUpdate = {
+  /** The disks of a recovery point. A rollback uses them if the host's snapshot right before the replacement fails. */
+  readonly disks: DiskState
+  /** Whether the guest gave a sign of life. */
+  readonly hasSign: boolean
+}
+
 /** The longest shutdown timeout. systemd waits 90 s for a service that hangs, and a database may need longer. */
 const GRACE_MS = 300_000
 /**
@@ -91,6 +99,20 @@ export function settled(member: Member, phase: Member['phase']): Entry {
   return { member: { ...rest, phase } }
 }
 
+function withoutSign(member: Member): Member {
+  const { sign: _, ...rest } = member
+  return rest
+}
+
+/** Ends the trial of a VM that has not failed. `isSeen` says whether its guest has given a sign of life. */
+export const passed = (member: Member, isSeen: boolean): Entry => ({
+  member: {
+    ...withoutSign(member),
+    phase: 'done',
+    ...(!isSeen && member.sign !== undefined && member.phase === 'baking' && { sign: 'unseen' }),
+  },
+})
+
 export const unchanged = ({ askedMs = 0, id, renewal, spec, wanted }: SiteVm): VmChange => ({
   id,
   seen: { spec, wanted, askedMs },
@@ -144,22 +166,18 @@ export function adopted(target: Target, index: number, vm: SiteVm): Entry {
 /** Gives a fleet's VM the number and the checks of a revision that produces the same VM, without changing the VM. */
 export const relabelled = (member: Member, target: Target): Entry => ({
   member: {
-    ...member,
+    ...(member.phase === 'done' ? withoutSign(member) : member),
     has: editionOf(target, baseOf(member)),
     phase: member.phase === 'stuck' ? 'checking' : member.phase,
   },
 })
 
-/**
- * Plans the update of a VM to the target revision.
- * @param disks The disks of a recovery point that was just made. A rollback uses them if the host's snapshot right
- * before the disk replacement fails.
- */
+/** Plans the update of a VM to the target revision. */
 export function updated(
   placed: Placed,
   target: Target,
   id: string,
-  disks: DiskState,
+  { disks, hasSign }: BeforeUpdate,
   volume?: VolumeFacts['volume'],
 ): Outcome<Entry & { change: VmChange }> {
   const { member, vm } = placed
@@ -213,12 +231,16 @@ export function updated(
   const before =
     isRenewed && earlier.disks.length === 0 ? { ...earlier, disks: [...disks], renewal: id } : earlier
   const known = new Set([...systemsIn(next, target.replace), ...member.systems])
+  // A guest that is in doubt may be broken, so the sign that it should have given still counts.
+  const isExpected = hasSign || (member.phase !== 'done' && member.sign === 'expected')
+  const sign = isExpected ? 'expected' : 'unknown'
   return ok({
     member: {
-      ...member,
+      ...(member.phase === 'done' ? withoutSign(member) : member),
       phase: 'checking',
       has: editionOf(target, base),
       before,
+      ...(renewal && { sign }),
       noted,
       systems: [...known].slice(0, SYSTEM_IMAGES_KEPT),
       ...(!member.isSpare && { power: { runs: isToRun(placed), askedMs: vm.askedMs ?? 0 } }),

@@ -12,11 +12,18 @@ import { describeFailure } from '../../../../protocols/errors.ts'
 import type { FleetReport, SiteFleetState } from '../../../../protocols/fleets.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { isActive, type WallTime } from '../../../../protocols/rate/schedule.ts'
-import { fleetOfVm, type Head, type Member, type SiteFleet } from '../../../state/site-fleets.ts'
+import {
+  type Edition,
+  fleetOfVm,
+  type Head,
+  type Member,
+  type SiteFleet,
+} from '../../../state/site-fleets.ts'
 import { deletedUnder, type SiteState, type SiteVm } from '../../../state/site.ts'
 import { countOf } from './counts.ts'
 import { isConflict, isLasting } from './local-changes.ts'
 import {
+  type BeforeUpdate,
   changesOf,
   created,
   type Entry,
@@ -24,6 +31,7 @@ import {
   isToRun,
   nameOf,
   newMember,
+  passed,
   relabelled,
   planRollback,
   planRollbackFromImages,
@@ -36,6 +44,7 @@ import {
 } from './members.ts'
 import { recordNamed } from '../../../state/volumes.ts'
 import { afterReplacement } from './compare-disks.ts'
+import type { BootTrial } from '../../../vm/boot-trial.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { isUnder } from '../../../vm/spec-paths.ts'
 import { type Placed, placedIn } from '../../../state/fleet-vms.ts'
@@ -51,6 +60,8 @@ export type Trial = {
   /** The time for which the checks have passed without a break, or `undefined` while they do not pass. */
   readonly passingMs: number | undefined
   readonly why: string
+  /** What the guest's signs of life say. It is absent if the VM's host runs release 0.3.0, or has not answered. */
+  readonly boot?: BootTrial | undefined
   /**
    * The id of the renewal (the restart with new disks or hardware) that the VM's host has completed. `saved` holds the
    * disks of the snapshot that the host took for it.
@@ -82,7 +93,7 @@ export type Facts = {
    * get a new VM.
    */
   hasImages(host: PeerId | undefined): boolean
-  pointOf(vm: SiteVm): DiskState | undefined
+  pointOf(vm: SiteVm): BeforeUpdate | undefined
   /** Returns how long a guest has kept running since the fleet stopped it, or `undefined` once the guest is off. */
   lingerMs(vm: SiteVm): number | undefined
   trialOf(member: Member): Trial | undefined
@@ -111,6 +122,9 @@ type Scene = {
  * at other sites.
  */
 const trialStepMs = (deadlineMs: number): number => Math.max(5_000, deadlineMs / 60)
+
+/** A guest that gives no sign of life is watched at least this long, so that firmware can find its disk unbootable. */
+const SILENT_MS = 60_000
 
 const commit = (entry: Entry): Step => ({ kind: 'commit', entry })
 
@@ -191,7 +205,7 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
     (head.isHeld || !(isOnTrial(placed) || (phase === 'stuck' && isToRun(placed))))
   )
     return undefined
-  const { failingMs = 0, passingMs, renewed, saved, unfetched, why = '' } = facts.trialOf(member) ?? {}
+  const { boot, failingMs = 0, passingMs, renewed, saved, unfetched, why = '' } = facts.trialOf(member) ?? {}
   if (saved !== undefined && before !== undefined && before.renewal === vm.renewal?.id)
     return commit({ member: { ...member, before: { ...before, disks: [...saved], renewal: '' } } })
   if (vm.renewal !== undefined && renewed === vm.renewal.id) {
@@ -205,13 +219,20 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
   const isUnrecorded = failingMs - (member.failingMs ?? 0) >= trialStepMs(has.deadlineMs)
   if (facts.keepsTrials && isUnrecorded && failingMs < has.deadlineMs && phase !== 'stuck')
     return commit({ member: { ...member, failingMs: Math.round(failingMs) } })
-  if (passingMs !== undefined && (phase !== 'baking' || passingMs >= has.bakeMs))
-    return commit({ member: { ...member, phase: phase === 'checking' ? 'baking' : 'done' } })
-  if (passingMs !== undefined || failingMs < has.deadlineMs || phase === 'stuck' || head.isHeld)
-    return { kind: 'check', placed }
+  if (passingMs !== undefined && phase === 'checking')
+    return commit({ member: { ...member, phase: 'baking' } })
+  if (passingMs !== undefined && (phase !== 'baking' || hasBaked(has, passingMs, boot)))
+    return commit(passed(member, boot?.state !== 'silent'))
+  const hasTime = failingMs < has.deadlineMs && boot?.state !== 'failed'
+  if (passingMs !== undefined || hasTime || phase === 'stuck' || head.isHeld) return { kind: 'check', placed }
   if (phase === 'returning') return commit({ member: { ...member, phase: 'stuck' } })
   const failed = { revision: has.revision, digest: has.digest, why: `${vm.name}: ${why}`.slice(0, 300) }
   return commit({ ...wayBack(scene, placed), head: { ...head, failed } })
+}
+
+function hasBaked({ bakeMs, deadlineMs }: Edition, passingMs: number, boot: BootTrial | undefined): boolean {
+  const watchMs = boot?.state === 'silent' ? Math.min(deadlineMs, SILENT_MS) : 0
+  return passingMs >= Math.max(bakeMs, watchMs) && boot?.state !== 'starting'
 }
 
 function wayBack({ facts, site }: Scene, placed: Placed): Entry {
@@ -271,7 +292,15 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
   const proven = counted.filter(({ member }) => member.phase === 'done').map(({ member }) => member)
   if (proven.length === 0) return { state: 'stopped', ...note }
   const returnable = proven.find(({ before }) => before !== undefined)
-  return { state: 'current', ...note, step: returnable && commit(settled(returnable, 'done')) }
+  const unseen = whyUnseen(scene, counted)
+  return { state: 'current', ...(unseen ?? note), step: returnable && commit(settled(returnable, 'done')) }
+}
+
+/** Returns a note for the report if no VM of the site has shown that a candidate revision boots. */
+function whyUnseen({ fleet }: Scene, counted: readonly Placed[]): Note | undefined {
+  const done = counted.filter(({ member }) => member.phase === 'done')
+  if (fleet.head.target?.isProven || done.some(({ member }) => member.sign !== 'unseen')) return undefined
+  return { code: 'boot-unseen', why: `${done[0]?.vm.name} gives no sign of life, and gave none before` }
 }
 
 /** Finds an adoptable VM that has the name of a deleted VM of the fleet, such as a VM that was restored from its backup. */
@@ -299,7 +328,9 @@ function updating(scene: Scene, target: Target, placed: Placed): Progress {
   if (wait !== undefined) return wait
   if (vm.move !== undefined) return { state: 'waiting', why: `${vm.name} is being moved` }
   const point = facts.pointOf(vm)
-  const entry = updated(placed, target, facts.newId(), point ?? [], (name) => recordNamed(scene.site, name))
+  const entry = updated(placed, target, facts.newId(), point ?? { disks: [], hasSign: false }, (name) =>
+    recordNamed(scene.site, name),
+  )
   if (!entry.ok) return { state: 'blocked', why: describeFailure(entry.failure) }
   if (point !== undefined) return { state: 'updating', step: commit(entry.value) }
   return { state: 'updating', step: { kind: 'point', vm, spec: entry.value.change.spec ?? vm.spec } }

@@ -144,6 +144,7 @@ export const ADVICE: AdviceTable = {
   'held-replica': { points: forHeldReplica },
   'outside-fleet': GENERAL,
   unproven: GENERAL,
+  'boot-unseen': GENERAL,
   'spec-outdated': GENERAL,
   'spec-busy': GENERAL,
   'bad-disk': GENERAL,

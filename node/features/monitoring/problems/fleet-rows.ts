@@ -17,7 +17,8 @@ const fleetCommand =
 export const FLEET_ROWS = {
   'stopped-rollout': row<FleetStatus>({
     level: 'act',
-    of: ({ fleets = [], nowMs }) => fleets.filter((fleet) => hasStopped(fleet, nowMs)),
+    of: ({ fleets = [], nowMs }) =>
+      fleets.filter((fleet) => hasStopped(fleet, nowMs) && !fleet.awaitsPromotion),
     title: (fleets) => `The rollout of ${namesOf(fleets)} has stopped`,
     text: ([{ name, state, why }], known) =>
       `${sentence(why, known)} ${state === 'failed' ? 'It was withdrawn, and goes to no further site.' : `It goes on when they can take part again, or after godwit fleet promote ${name}.`}`,
@@ -30,6 +31,15 @@ export const FLEET_ROWS = {
       state === 'failed' && stable !== null
         ? `stay on revision ${stable} (add --sign-with if its sites have signers)`
         : 'see each site',
+  }),
+  'unconfirmed-rollout': row<FleetStatus>({
+    level: 'act',
+    of: ({ fleets = [] }) => fleets.filter(({ awaitsPromotion }) => awaitsPromotion),
+    title: (fleets) => `The rollout of ${namesOf(fleets)} waits for you`,
+    text: ([{ name, why }], known) =>
+      `${sentence(why, known)} Look at them yourself. If they do not work, type godwit fleet rollback ${name}. A guest agent or a check spares you this step.`,
+    next: ([{ name }]) => ['godwit', 'fleet', 'promote', name],
+    does: () => 'go on, once you have seen that they work',
   }),
   'failed-update': row<FleetSiteView>({
     level: 'act',

@@ -61,10 +61,16 @@ export const forUnknownFolder = (on: PeerView): Remedy => ({
   does: 'read its folder of disks again, once that is mounted or accepted',
 })
 
-export const forWriteFault = (on: PeerView): Remedy =>
-  on.writeFault?.kind === 'full'
-    ? makeRoom(on)
-    : { on, next: ['journalctl', '-k', '-n', '50'], does: 'see what the kernel says about the disk' }
+export function forWriteFault(on: PeerView): Remedy {
+  if (on.writeFault?.kind === 'full') return makeRoom(on)
+  if (on.writeFault?.kind === 'inodes')
+    return {
+      on,
+      next: ['df', '--inodes'],
+      does: 'find the file system, and delete the many small files that fill it',
+    }
+  return { on, next: ['journalctl', '-k', '-n', '50'], does: 'see what the kernel says about the disk' }
+}
 
 export const forMissingPool = (on: PeerView): Remedy => ({
   on,

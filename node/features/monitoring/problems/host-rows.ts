@@ -68,6 +68,14 @@ const fillsUp =
 const isShownAsFull = ({ diskFreeBytes, writeFault }: PeerView): boolean =>
   writeFault?.kind === 'full' && (diskFreeBytes ?? Infinity) < DISK_ALARMS.freeBytesMin
 
+/** Returns the hosts that are being drained. A host that is failing has a problem of its own, and is left out. */
+const draining = ({ peers }: Known): PeerView[] =>
+  peers.filter((peer) => peer.draining && !isCritical(peer) && !peer.writeFault)
+
+/** Returns the VMs that would stop with a host. Those of a silent host are reported with that host. */
+const runningOn = (peer: PeerView, { vms }: Known): VmView[] =>
+  vms.filter((vm) => vm.hostId === peer.id && vm.wanted === 'running' && !isOut(peer))
+
 const gib = (bytes: number): string =>
   bytes < 1024 ** 3
     ? `${Math.floor(bytes / 1024 ** 2)} MiB`
@@ -247,11 +255,20 @@ export const HOST_ROWS = {
     text: ([peer]) => `${checksText(peer)}.`,
     ...remedy(forHostCheck),
   }),
+  'undrained-host': row<PeerView>({
+    level: 'watch',
+    isApart: true,
+    of: (known) => draining(known).filter((peer) => runningOn(peer, known).length > 0),
+    title: (peers) => `The drain of ${placesOf(peers)} is not complete`,
+    text: ([peer], known) =>
+      `${peer.name} gets no new VMs, but it still has ${namesOf(runningOn(peer, known))}, which should run. To keep them there, type godwit peer drain ${placeOf(peer)} --undo.`,
+    next: ([peer]) => ['godwit', 'peer', 'drain', placeOf(peer), '--move-vms'],
+    does: () => 'move them away, or learn why they stay',
+  }),
   'drained-host': row<PeerView>({
     level: 'watch',
     isApart: true,
-    // A host that is failing has a problem of its own, and its VMs should not return to it.
-    of: ({ peers }) => peers.filter((peer) => peer.draining && !isCritical(peer) && !peer.writeFault),
+    of: (known) => draining(known).filter((peer) => runningOn(peer, known).length === 0),
     title: (peers) =>
       peers.length === 1
         ? `Host ${peers[0].name} at ${peers[0].site} is drained for maintenance`

@@ -13,6 +13,7 @@ import {
   isFenced,
   isLost,
   type Known,
+  placeOf,
   placesOf,
   type Remedy,
   type Row,
@@ -36,7 +37,7 @@ const copyFault =
   (state: CopyMark['state']) =>
   ({ vms }: Known): VmView[] =>
     vms.filter((vm) => copyFaultOf(vm) === state && !isLost(vm))
-const backupFault = (kind: 'backup' | 'drill', title: Row<VmView>['title']): Row<VmView> => ({
+const backupFault = (kind: 'backup' | 'drill' | 'verify', title: Row<VmView>['title']): Row<VmView> => ({
   level: 'act',
   of: ({ vms }) => vms.filter((vm) => vm.backupFault?.kind === kind && !isLost(vm) && !vm.lacksDisks),
   title,
@@ -91,6 +92,19 @@ export const PROTECTION_ROWS = {
     text: () => 'Its disk or server hangs. The work goes on when it answers, and fails after ten minutes.',
     next: ([{ id }]) => ['godwit', 'job', 'cancel', id],
     does: () => 'give it up now',
+  }),
+  'failed-verification': backupFault(
+    'verify',
+    vmsThat('has backups that failed their verification', 'have backups that failed their verification'),
+  ),
+  'unseen-boot': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter((vm) => vm.bootUnseen === true && !isLost(vm)),
+    title: vmsThat('was restored in a drill, boot not seen', 'were restored in drills, boot not seen'),
+    text: () =>
+      "The guest has run, but has given no sign of life. With QEMU's guest agent in the guest, the drill of a later backup can tell.",
+    next: ([vm]) => ['godwit', 'events', '--vm', placeOf(vm)],
+    does: () => 'see which backup was tried',
   }),
   'failed-drill': backupFault(
     'drill',

@@ -262,6 +262,12 @@ export function forBackup(vm: VmView, known: Known): Remedy {
       next: vmCommand('backup', [vm], '--to', to, '--off'),
       does: `end the rule of ${via}, which is ${on ? 'at a limited site; then set it on a trusted' : 'not in the mesh; then set it on another'} peer`,
     }
+  if (kind === 'verify')
+    return {
+      on,
+      next: ['godwit', 'backup', 'verify', to],
+      does: 'repeat it, once you have made a new backup and pruned those that cannot be restored',
+    }
   return kind === 'drill'
     ? {
         on,

@@ -47,7 +47,7 @@ export type SenderPorts = Pick<CapturerPorts, 'drivers' | 'use'> & {
   readonly events: Events
   readonly rpc: Pick<Rpc, 'call'>
   readonly agreement: Pick<Agreement, 'mesh' | 'site'>
-  readonly vms: Pick<Vms, 'grants'>
+  readonly vms: Pick<Vms, 'grants' | 'machineOf'>
   /** Returns the name of the site whose used-up traffic budget blocks bulk data to a peer, if there is one. */
   readonly spentOn: (peer: PeerId) => string | undefined
   ruleOf(grant: Grant): Protection
@@ -109,6 +109,8 @@ type Stream = {
    */
   lacksHolder: boolean
   isLate: boolean
+  /** Whether the replica had all data of the VM at the last look. */
+  isCurrent?: boolean
 }
 
 const RETRY_MS_MIN = 1_000
@@ -188,11 +190,22 @@ export class ReplicaSender {
     }
   }
 
-  marksOf(vm: VmId): Pick<VmMarks, 'safeAt' | 'unprotected'> {
+  marksOf(vm: VmId): Pick<VmMarks, 'copies' | 'safeAt' | 'unprotected'> {
     const streams = this.#streams.get(vm) ?? []
     const safeMs = Math.max(...streams.map(({ receipt }) => receipt?.atMs ?? -Infinity))
     const late = streams.find(({ isLate }) => isLate)
+    const isOff = this.#schedule.isUnchanged(vm) && this.#ports.vms.machineOf(vm) === undefined
     return {
+      copies: streams.flatMap(({ isCurrent, receipt }) =>
+        receipt
+          ? {
+              kind: 'replica',
+              holder: receipt.holder,
+              atMs: receipt.atMs,
+              ...(isOff && isCurrent && { isCurrent }),
+            }
+          : [],
+      ),
       ...(safeMs >= 0 && { safeAt: new Date(safeMs).toISOString() }),
       ...(late && { unprotected: { kind: 'late', ...forGossip(this.#whyLate(late)) } }),
     }
@@ -433,7 +446,8 @@ export class ReplicaSender {
     const { receipt, target, vm } = stream
     const nowMs = this.#holdings.uptimeMs()
     const newest = this.#schedule.isUnchanged(vm) ? this.#newest(grant) : undefined
-    if (newest !== undefined && contentName(newest.point) === receipt?.images) stream.completeMs = nowMs
+    stream.isCurrent = newest !== undefined && contentName(newest.point) === receipt?.images
+    if (stream.isCurrent) stream.completeMs = nowMs
     const ageMs = this.#ageMs(stream)
     const isLate =
       stream.lacksHolder || Math.min(ageMs, nowMs - (stream.completeMs ?? -Infinity)) > rpoMsOf(rule)

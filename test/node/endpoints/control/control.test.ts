@@ -207,7 +207,7 @@ test('idle clients keep nobody out: the one that is idle longest gives way', asy
   t.true((await idle[0]?.ask('status', {}, 5_000))?.ok)
   const late = await open()
   t.true((await late.ask('status', {}, 5_000)).ok)
-  t.like(await idle[1]?.ask('status', {}, 5_000), { failure: { code: 'DAEMON_UNREACHABLE' } })
+  t.like(await idle[1]?.ask('status', {}, 5_000), { failure: { code: 'PEER_BUSY' } })
   t.true((await idle[0]?.ask('status', {}, 5_000))?.ok)
   t.true((await idle[2]?.ask('status', {}, 5_000))?.ok)
   t.is(await Promise.race([waiting, Promise.resolve('waits')]), 'waits')

@@ -38,7 +38,7 @@ test('a healthy pair and a stopped VM are no problem, and a lost standby is one'
   t.true(after(mesh, () => kinds(mesh, 'aa-1').includes('unsynced-copy')) >= 10_000)
   const vms = mesh.value<VmView[]>('aa-1', 'vm.list', {})
   const limits = { diskFullDays: 3, vmStarts: 3, lostMinutes: 5, clockMinutes: 2 }
-  t.like(conditionsOf({ nowMs: 0, site: 'aa', peers: [], starts: [], vms, watchesSites: false }, limits), [
+  t.like(conditionsOf({ nowMs: 0, site: 'aa', peers: [], starts: [], vms }, limits), [
     { rule: 'copy-out-of-sync', subject: 'aa/web' },
   ])
   mesh.typed('aa-1', 'vm.stop', { name: id })

@@ -205,6 +205,10 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   }),
   'limited-pool': peer({ limitedPool: { pool: 'nas', path: '/mnt/nas', lacks: ['hole-punching'] } }),
   'host-check': peer({ failedChecks: [{ name: 'ups', state: 'warning', why: 'it runs on its battery' }] }),
+  'undrained-host': {
+    ...peer({ draining: true }),
+    vms: known().vms.map((vm) => ({ ...vm, hostId: known().peers[1]?.id ?? '' })),
+  },
   'drained-host': peer({ draining: true }),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),
   'filling-disk': peer({
@@ -300,6 +304,10 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     vmWith({ backupFault: { kind: 'backup', why: 'cannot use /mnt/usb: its disk is full' } }),
   ),
   'silent-place': known({ jobs: [{ ...jobView, kind: 'backup', state: 'running', phase: SILENT_PHASE }] }),
+  'failed-verification': known(
+    vmWith({ backupFault: { kind: 'verify', why: '1 of 9 cannot be restored', to: '/nas', via: 'quay' } }),
+  ),
+  'unseen-boot': known(vmWith({ bootUnseen: true })),
   'failed-drill': known(
     vmWith({
       backupFault: { kind: 'drill', why: 'the backup of web was started, but its guest is stopped' },
@@ -338,6 +346,11 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     state: 'failed',
     why: 'revision 4 has failed at arlon',
     since: '2026-11-21T11:00:00.000Z',
+  }),
+  'unconfirmed-rollout': fleet({
+    state: 'stalled',
+    awaitsPromotion: true,
+    why: 'its guests at arlon give no sign of life, so Godwit cannot tell whether they work',
   }),
   'failed-update': fleet({}, { state: 'blocked', why: 'no host has room' }),
   'unproven-vm': fleet(

@@ -51,15 +51,14 @@ test('the replica that came last stays beside one that claims to be newer, and o
 test('a late replica and paused protection are alerts', (t) => {
   const vms = (['late', 'paused'] as const).map((kind) => ({
     name: kind,
+    site: 'aa',
     host: 'a',
     wanted: 'running' as const,
     unprotected: { kind, why: 'no room' },
   }))
   const limits = { diskFullDays: 3, vmStarts: 3, lostMinutes: 5, clockMinutes: 2 }
   t.deepEqual(
-    conditionsOf({ nowMs: 0, site: 'aa', peers: [], starts: [], vms, watchesSites: true }, limits).map(
-      ({ text }) => text,
-    ),
+    conditionsOf({ nowMs: 0, site: 'aa', peers: [], starts: [], vms }, limits).map(({ text }) => text),
     ['a replica of VM aa/late is late: no room', 'no recovery points of VM aa/paused are made: no room'],
   )
 })

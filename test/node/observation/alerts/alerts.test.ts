@@ -15,7 +15,7 @@ const NOW = Date.parse('2026-11-21T12:00:00Z')
 const limits = { diskFullDays: 3, vmStarts: 3, lostMinutes: 5, clockMinutes: 2 }
 const peer = { name: 'quay', site: 'harbour', state: 'alive', draining: false, diskFullAt: null } as const
 const far = { ...peer, name: 'mast', site: 'hill', state: 'lost' } as const
-const facts: Facts = { nowMs: NOW, site: 'harbour', peers: [peer], starts: [], vms: [], watchesSites: true }
+const facts: Facts = { nowMs: NOW, site: 'harbour', peers: [peer], starts: [], vms: [] }
 
 const rules: [what: string, given: Partial<Facts>, found: string[]][] = [
   ['nothing', {}, []],
@@ -32,7 +32,6 @@ const rules: [what: string, given: Partial<Facts>, found: string[]][] = [
   ],
   ['a peer in maintenance', { peers: [{ ...peer, state: 'lost', draining: true }] }, []],
   ['a lost site', { peers: [peer, far] }, ['site-lost hill']],
-  ['a lost site that another one reports', { peers: [peer, far], watchesSites: false }, []],
   ['a peer of another site', { peers: [far, { ...far, name: 'hut', state: 'alive' }] }, []],
   ['a VM that starts again and again', { starts: [{ name: 'web', count: 3 }] }, ['vm-restarts harbour/web']],
   ['a clock', { peers: [{ ...peer, clockAheadMs: -3 * MINUTE }] }, ['clock-off harbour/quay']],
@@ -58,9 +57,9 @@ function sent(
 ): string[] {
   const schedule = newSchedule()
   return Array.from({ length: minutes * 6 }, (_, at) => at / 6).flatMap((minute) =>
-    step(schedule, minute * MINUTE, holds(minute) ? [lost] : [], reports(minute)).map(
-      ({ state }) => `${Math.floor(minute)} ${state}`,
-    ),
+    step(schedule, minute * MINUTE, holds(minute) ? [lost] : [], () =>
+      reports(minute) ? 'reporter' : 'standby',
+    ).map(({ state }) => `${Math.floor(minute)} ${state}`),
   )
 }
 
@@ -103,7 +102,12 @@ test('a storm is a few messages', (t) => {
   const schedule = newSchedule()
   const messages: number[] = []
   for (let at = 0; at < 60; at += 1 / 6) {
-    const notices = step(schedule, at * MINUTE, [{ ...lost, subject: String(at), holdMs: 0 }], true)
+    const notices = step(
+      schedule,
+      at * MINUTE,
+      [{ ...lost, subject: String(at), holdMs: 0 }],
+      () => 'reporter',
+    )
     if (notices.length > 0) messages.push(at)
   }
   t.is(messages.length, 12)

@@ -27,7 +27,7 @@ test('an alert whose cause ends with a restart of its peer is resolved, once', (
       peerName: 'a',
       siteName: 'hill',
       conditions: () => conditions,
-      isReporter: () => true,
+      duties: () => () => 'reporter',
     })
     const runner = new Runner(ports.clock)
     runner.every(10_000, () => {

@@ -101,7 +101,6 @@ function protectionOf(shown: Shown, { moments, points, repositories }: History):
     knowsBackups:
       repositories?.every(({ error }) => error === undefined) === true &&
       (shown.protect?.backups ?? []).every(isRead),
-    siteOf: (holder) => sites.get(holder),
   }
 }
 

@@ -1,0 +1,103 @@
+/**
+ * Keeps what backups, verifications and drills have found wrong, until a later one of the same kind succeeds.
+ *
+ *   a job ends ─▶ its peer stores the finding ─▶ tells the VM's host, again and again ─▶ the host marks the VM
+ *
+ * The peer that has run the job owns the finding, because it has the repository. The VM's host holds a copy only in
+ * memory, and gets it again after a restart or a move.
+ *
+ * Invariant: the owner forgets a VM only once its host knows that nothing is left, or the VM is gone.
+ */
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { type BackupFinding, findingsIn, findingsOp } from '../../../storage/backup-findings.ts'
+import type { Store } from '../../../storage/store.ts'
+import { because } from '../../../protocols/causes.ts'
+import { forGossip } from '../../base/reasons.ts'
+import type { VmMarks } from '../../vm/vm-marks.ts'
+import { BACKUP_FINDINGS_MAX, FINDING_VMS_MAX } from '../../../protocols/limits.ts'
+
+/** The kinds of findings, the gravest first. `unseen` is a drill that has restored a guest without seeing it boot. */
+const KINDS: readonly BackupFinding['kind'][] = ['verify', 'backup', 'drill', 'unseen']
+
+export class BackupFindings {
+  readonly #store: Pick<Store, 'recovered' | 'write'>
+  /** The findings of this peer's jobs. An empty list has yet to reach the VM's host. */
+  readonly #own: Map<VmId, readonly BackupFinding[]>
+  /** The findings about this host's VMs, by their owners. */
+  readonly #told = new Map<VmId, Map<PeerId, { via: string; findings: readonly BackupFinding[] }>>()
+
+  constructor(store: Pick<Store, 'recovered' | 'write'>) {
+    this.#store = store
+    this.#own = findingsIn(store)
+  }
+
+  vms(): VmId[] {
+    return [...this.#own.keys()]
+  }
+
+  of(vm: VmId): readonly BackupFinding[] {
+    return this.#own.get(vm) ?? []
+  }
+
+  /**
+   * Records how a job has ended for a VM, in place of what earlier jobs of its kind have found. A verification speaks
+   * only for its own repository.
+   * @param found The job's finding, if it has one.
+   */
+  record(vm: VmId, { kind, to }: Pick<BackupFinding, 'kind' | 'to'>, found?: BackupFinding): void {
+    const isReplaced = (each: BackupFinding): boolean =>
+      (each.kind === 'unseen' ? 'drill' : each.kind) === kind && (kind !== 'verify' || each.to === to)
+    const left = this.of(vm).filter((each) => !isReplaced(each))
+    if (found === undefined && left.length === this.of(vm).length) return
+    if (!this.#own.has(vm) && this.#own.size >= FINDING_VMS_MAX) return
+    this.#put(vm, [...left, ...(found ? [found] : [])].slice(-BACKUP_FINDINGS_MAX))
+  }
+
+  /** Drops what was found in a repository that this peer does not use any more. */
+  dropPlace(place: string): void {
+    for (const [vm, findings] of this.#own)
+      if (findings.some(({ to }) => to === place))
+        this.#put(
+          vm,
+          findings.filter(({ to }) => to !== place),
+        )
+  }
+
+  forget(vm: VmId): void {
+    this.#put(vm, undefined)
+  }
+
+  /** A failed write is ignored, because a full disk is a common finding. The finding then lasts until a restart. */
+  #put(vm: VmId, findings: readonly BackupFinding[] | undefined): void {
+    if (findings === undefined) this.#own.delete(vm)
+    else this.#own.set(vm, findings)
+    this.#store.write([findingsOp(vm, findings)], true, () => {})
+  }
+
+  /** Takes the findings that the peer `from`, whose name is `via`, has about a VM of this host. */
+  hear(vm: VmId, from: PeerId, via: string, findings: readonly BackupFinding[]): void {
+    const owners = this.#told.get(vm) ?? new Map()
+    if (findings.length > 0) owners.set(from, { via, findings })
+    else owners.delete(from)
+    if (owners.size > 0) this.#told.set(vm, owners)
+    else this.#told.delete(vm)
+  }
+
+  /** Drops the copies of findings whose VMs have left this host, or whose owners have left the mesh. */
+  keepOnly(isHere: (vm: VmId) => boolean, isMember: (peer: PeerId) => boolean): void {
+    for (const [vm, owners] of this.#told)
+      for (const peer of owners.keys()) if (!isHere(vm) || !isMember(peer)) this.hear(vm, peer, '', [])
+  }
+
+  /** Returns the gravest finding about a VM of this host. A note is a mark of its own, which raises no alert. */
+  marksOf(vm: VmId): VmMarks {
+    const all = [...(this.#told.get(vm)?.values() ?? [])].flatMap(({ findings, via }) =>
+      findings.map((each) => ({ ...each, via })),
+    )
+    const [found] = all.toSorted((a, b) => KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind))
+    if (found === undefined) return {}
+    const { kind, to, via, why } = found
+    if (kind === 'unseen') return { bootUnseen: true }
+    return { backupFault: { kind, ...forGossip(because('other', why)), to, via } }
+  }
+}

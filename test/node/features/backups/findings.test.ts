@@ -1,0 +1,122 @@
+/** What drills say about a guest's boot, and how long the findings of drills, verifications and backups last. */
+import test from 'ava'
+import type { Answer } from '../../../../node/rpc/operations.ts'
+import type { Life } from '../../../../node/vm/boot-trial.ts'
+import { TypedMesh } from '../../typed-mesh.ts'
+
+const DRILL = 'backup drill /nas aa/web --plain --timeout 12m'
+
+/** The VM runs at aa, and a host of bb has the repository. */
+class Backups extends TypedMesh {
+  readonly id: string
+
+  constructor() {
+    super([
+      { name: 'aa', peers: 2 },
+      { name: 'bb', peers: 1 },
+    ])
+    this.id = this.running('web', 'aa-1')
+    this.run(15_000)
+  }
+
+  /** Sets what a look finds at the VM itself, and at the guests of its drills. */
+  lives(own: Partial<Life>, restored: Partial<Life>): void {
+    for (const host of this.cluster.hosts) host.lifeOf = (vm) => (vm === this.id ? own : restored)
+  }
+
+  /** Starts a drill, and returns its job's error. The terminal would give up before a drill's ten minutes have passed. */
+  drill(): string {
+    const { job } = this.value<{ job: string }>('bb-1', 'backup.drill', { name: 'aa/web', path: '/nas' })
+    this.until('the drill ends', () => this.job('bb-1', job)?.state !== 'running', 700_000)
+    return this.job('bb-1', job)?.error ?? ''
+  }
+
+  problems(): string[] {
+    this.run(90_000)
+    return this.value<Answer<'problems'>>('bb-1', 'problems', {})
+      .filter(({ kind }) => /drill|boot|verif|backup/.test(kind))
+      .map(({ kind, level }) => `${level} ${kind}`)
+  }
+
+  restart(name: string): void {
+    this.host(name).kill()
+    this.host(name).start()
+  }
+}
+
+async function backedUp(): Promise<Backups> {
+  const mesh = new Backups()
+  await mesh.type('vm backup aa/web --to /nas --plain', 'bb-1')
+  return mesh
+}
+
+test('a drill names its sign, and one that fails is a problem until a later one passes', async (t) => {
+  const mesh = await backedUp()
+  mesh.lives({}, { deadEnd: 'firmware' })
+  const beganMs = mesh.world.nowMs
+  t.regex(await mesh.type(DRILL, 'bb-1', 1), /its firmware finds nothing to boot/)
+  t.true(mesh.world.nowMs - beganMs < 60_000)
+  t.deepEqual(mesh.problems(), ['act failed-drill'])
+
+  for (const name of ['aa-1', 'bb-1']) mesh.restart(name)
+  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  await mesh.type('vm move web --to aa-2 --yes')
+  t.deepEqual(mesh.problems(), ['act failed-drill'])
+
+  mesh.lives({}, { sign: 'balloon' })
+  t.regex(await mesh.type(DRILL, 'bb-1'), /its kernel reports its use of memory/)
+  t.deepEqual(mesh.problems(), [])
+  t.deepEqual(mesh.context('bb-1').findings.vms(), [])
+})
+
+test('a guest without a sign is a note, unless its VM has given one before', async (t) => {
+  const mesh = await backedUp()
+  mesh.lives({}, {})
+  t.regex(await mesh.type(DRILL, 'bb-1', 1), /web was restored, boot not seen/)
+  t.deepEqual(mesh.problems(), ['watch unseen-boot'])
+
+  mesh.lives({ sign: 'balloon' }, {})
+  t.regex(mesh.drill(), /no sign of life within 10 minutes, although its VM has given one before/)
+  mesh.lives({}, { sign: 'balloon' })
+  t.is(mesh.drill(), '')
+  mesh.lives({}, {})
+  t.regex(mesh.drill(), /although its VM has given one before/)
+  t.deepEqual(mesh.problems(), ['act failed-drill'])
+})
+
+test('wait names the sign of a guest that has booted, and fails at a dead end', async (t) => {
+  const mesh = new Backups()
+  t.regex(await mesh.type('wait aa/web --for booted', 'bb-1'), /has booted: its agent answers/)
+  mesh.lives({}, {})
+  t.regex(await mesh.type('wait web --for booted --timeout 1m', 'aa-1', 5), /it gives no sign of life/)
+  mesh.lives({ deadEnd: 'panic' }, {})
+  t.regex(
+    await mesh.type('wait web --for booted', 'aa-1', 1),
+    /aa\/web does not boot: its kernel has panicked/,
+  )
+})
+
+test('a failed verification lasts through new backups, until a verification succeeds', async (t) => {
+  const mesh = await backedUp()
+  const frames = mesh.cluster.places.repositories.get('/nas')?.frames ?? new Map<string, Uint8Array>()
+  frames.delete(frames.keys().next().value ?? '')
+  t.regex(await mesh.type('backup verify /nas --plain', 'bb-1', 1), /1 of 1 cannot be restored/)
+  t.deepEqual(mesh.problems(), ['act failed-verification'])
+  await mesh.type('vm backup aa/web --to /nas --plain', 'bb-1')
+  t.deepEqual(mesh.problems(), ['act failed-verification'])
+  const [damaged] = mesh.cluster.places.backupsIn('/nas')
+  await mesh.type(`backup prune /nas aa/web --point ${damaged?.point.id} --plain --yes`, 'bb-1')
+  await mesh.type('backup verify /nas --plain', 'bb-1')
+  t.deepEqual(mesh.problems(), [])
+})
+
+test('a backup that fails is a problem until a later one succeeds, also without a schedule', async (t) => {
+  const mesh = await backedUp()
+  const { job } = mesh.value<{ job: string }>('bb-1', 'backup.create', { name: 'aa/web', path: '/nas' })
+  mesh.host('aa-1').kill()
+  mesh.until('the backup fails', () => mesh.job('bb-1', job)?.state === 'failed', 300_000)
+  mesh.host('aa-1').start()
+  t.deepEqual(mesh.problems(), ['act failed-backup'])
+  await mesh.type('vm backup aa/web --to /nas --plain', 'bb-1')
+  t.deepEqual(mesh.problems(), [])
+})
