@@ -19,6 +19,7 @@ import { Results } from './checkers/results.ts'
 import { Rollouts } from './checkers/rollouts.ts'
 import { Takeovers } from './checkers/takeovers.ts'
 import { checkTwins } from './checkers/twins.ts'
+import { type Lie, Told } from './claims/told.ts'
 import { Coverage } from './coverage.ts'
 import { FAULTS, isFatal } from './faults.ts'
 import { type Flag, Orders } from './orders.ts'
@@ -45,6 +46,7 @@ export class Chain {
   readonly terminals: Terminals
   readonly orders: Orders
   readonly data: Data
+  readonly told: Told
   readonly coverage = new Coverage()
   readonly script: Step[] = []
   /** The first violation of each rule for each subject. A run continues after a violation. */
@@ -65,9 +67,10 @@ export class Chain {
   #lookedMs = 0
 
   /** @param folder An empty folder for the files that commands export. */
-  constructor(world: World, shops: number, folder: string) {
+  constructor(world: World, shops: number, folder: string, lie?: Lie) {
     this.shops = new Shops(world, shops)
     this.terminals = new Terminals(world, { cwd: folder, env: { PAY: 'secret' } })
+    this.told = new Told(this, lie)
     this.orders = new Orders(this.shops)
     this.data = new Data(this.shops, this.orders, this.flag)
     this.#applied = new Applied(this.shops, this.orders, this.flag)

@@ -9,8 +9,6 @@
 import { describeFailure } from '../../protocols/errors.ts'
 import { decodeToken } from '../../protocols/join/token.ts'
 import { must, type Outcome } from '../../protocols/outcome.ts'
-import { optionsOf } from '../../node/cli/command.ts'
-import { COMMANDS } from '../../node/cli/commands.ts'
 import type { ProblemView } from '../../node/rpc/views.ts'
 import type { VolumeView } from '../../node/rpc/operations/volumes.ts'
 import { DEPENDENCY_MS } from '../../node/reconcile/wanted-state.ts'
@@ -20,28 +18,23 @@ import { isSameMachine } from '../../node/vm/twins.ts'
 import type { SimHost } from '../host.ts'
 import type { Chain } from './chain.ts'
 import { nameOf } from './checkers/data.ts'
-import { type Ailment, ailmentsOf, canBeArmed } from './checkers/health.ts'
+import { type Ailment, ailmentsOf, canBeArmed, names, UNNAMED_MS } from './checkers/health.ts'
 import { checkRecovered, findNewestLog } from './checkers/logs.ts'
+import { tryArmed } from './claims/armed.ts'
+import { tryClaims } from './claims/claims.ts'
 import { recoverLog, SLOWNESS } from './faults.ts'
 import { loseHomelab } from './homelab.ts'
 import { burnOffice, moveOffice } from './office.ts'
+import { commandOf, officeOf, POLL_MS, takes, until } from './operator.ts'
 import { type Line, piped } from './script.ts'
 import { checkStrangers, loseOffice } from './trust.ts'
 import { OFFICE, type Vm } from './shops.ts'
 import { endUpgrades } from './upgrades.ts'
 
-const POLL_MS = 5_000
 /** The time that peers get to find each other again, and commands to finish. */
 const CALM_MS = 25_000
-/**
- * The time for which a problem may exist before `status` reports it. Other sites learn of a problem only with the next
- * summary (digest) that its site publishes.
- */
-const UNNAMED_MS = 90_000
 /** The time allowed for one command that `status` advises, and for following all of its advice. */
 const ADVICE_MS = { each: 20_000, all: 120_000 }
-/** The time allowed for a takeover: for the lease to expire, and for the VM and its dependencies to start. */
-const TAKEOVER_MS = 60_000
 const CATCH_UP_MS = 90_000
 const READ_MS = 90_000
 /** The seeds with limited shops, which are the even seeds, end with these plots in turn. */
@@ -66,7 +59,7 @@ export async function ending(chain: Chain): Promise<void> {
   if (shops.world.random('slow ending').chance(SLOW_SHARE)) await slowDown(chain)
   await checkNamed(chain)
   for (const host of shops.dead) await bury(chain, host)
-  if (await followAdvice(chain)) await pullPlug(chain)
+  if (await followAdvice(chain)) await tryArmed(chain)
   await reviveEmptySites(chain)
   await readEverything(chain)
   // A host that has joined in place of a dead one has begun its own upgrade.
@@ -76,6 +69,7 @@ export async function ending(chain: Chain): Promise<void> {
   checkStrangers(chain)
   if (chain.findings.length > 0) await recordLists(chain)
   else if (shops.areLimited) await OFFICE_PLOTS[(shops.world.seed / 2) % OFFICE_PLOTS.length]?.(chain)
+  else await tryClaims(chain)
 }
 
 /**
@@ -139,8 +133,6 @@ async function recordLists(chain: Chain): Promise<void> {
     chain.shops.world.record(`${line} shows:\n${out}`)
   }
 }
-
-const officeOf = ({ shops }: Chain): SimHost => shops.cluster.host(`${OFFICE}-1`)
 
 /**
  * Checks that each problem of a VM either goes away or is reported by `status`, both at the office and at the VM's own
@@ -325,7 +317,7 @@ async function reviveEmptySites(chain: Chain): Promise<void> {
 
 async function takeAdvice(chain: Chain, { next: [program, ...words], on, text }: ProblemView): Promise<void> {
   const at = chain.shops.up().find(({ terms }) => terms.name === on.split('/').at(-1)) ?? officeOf(chain)
-  const command = COMMANDS.find(({ name }) => `${words.join(' ')} `.startsWith(`${name} `))
+  const command = commandOf(words)
   if (command?.name === 'raft recover')
     return recoverLog(
       chain.shops,
@@ -335,35 +327,11 @@ async function takeAdvice(chain: Chain, { next: [program, ...words], on, text }:
   // Other commands that act directly on a host are skipped, because they would act on the real machine that runs the
   // simulation.
   if (program !== 'godwit' || command?.worksOn !== undefined) return
-  const asks = command !== undefined && optionsOf(command).some(({ flags }) => flags.includes('--yes'))
   const vm = chain.shops.vmAt(words[2] ?? '')
   if (vm !== undefined && /--rpo [^0]|--failover manual/.test(words.join(' ')) && canBeArmed(chain.shops, vm))
     chain.flag('no way out', vm.address, `status advises to give up protection that it can have: ${text}`)
   const filled = words.map((word) => word.replace('NAME=file:PATH', 'pay=env:PAY'))
-  await type(chain, at, { words: asks ? [...filled, '--yes'] : filled })
-}
-
-/** Cuts the power of a host whose VMs are armed for automatic takeover, and checks that their standbys start them. */
-async function pullPlug(chain: Chain): Promise<void> {
-  const { shops } = chain
-  const armed = [...shops.vms().values()].filter(
-    ({ record, spec }) =>
-      record.pair?.state === 'armed' && record.wanted === 'running' && spec.dependsOn.length === 0,
-  )
-  if (armed.length === 0) return
-  const { host } = shops.world.random('plug').pick(armed)
-  const down = (): Vm[] =>
-    armed.filter((vm) => vm.host === host && !shops.guests().some((guest) => guest.vm === vm.id))
-  chain.strike(host, 'power-cut', 2 * TAKEOVER_MS)
-  await until(chain, TAKEOVER_MS, () => down().length === 0)
-  for (const vm of down())
-    chain.flag(
-      'armed in vain',
-      vm.address,
-      explained({ vm: shops.vms().get(vm.id) ?? vm, what: `does not run without ${host.terms.name}` }),
-    )
-  chain.endFaults()
-  await chain.terminals.sleep(2 * POLL_MS)
+  await type(chain, at, { words: takes(words, '--yes') ? [...filled, '--yes'] : filled })
 }
 
 /** Starts a guest on each disk and volume that no guest is using, so that the data checker sees them all. */
@@ -455,24 +423,6 @@ async function endDrains(chain: Chain): Promise<void> {
     if (draining) await type(chain, office, `peer drain ${name} --undo`)
 }
 
-/** Returns whether a problem in `status` refers to a VM, either by name or as a problem of the VM's whole host or site. */
-function names(
-  { kind, level, next, text, title, vms = [] }: ProblemView,
-  { address, host, record, site }: Vm,
-): boolean {
-  // These two kinds of `status` message report a past event, not a current problem.
-  if (kind === 'taken-over' || kind === 'recovered-site') return false
-  const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next, ...vms]
-  if (words.includes(address) || title.includes(`${record.name} at ${site}`)) return true
-  // The `status` message `unproven-vm` gives the fleet with its site, and the VM by its name alone. The two names
-  // differ once the VM was renamed.
-  if (kind === 'unproven-vm' && words.includes(site) && words.includes(record.name)) return true
-  const isOfPlace = level === 'act' && /host|site|group|disk|line/.test(kind)
-  return (
-    isOfPlace && [site, host.terms.name, `${site}/${host.terms.name}`].some((name) => words.includes(name))
-  )
-}
-
 function explained({ vm: { host, id }, what }: Ailment): string {
   const view = host.node?.context.vms.view(id)
   return `${what} (${host.terms.name}: ${view?.state} ${view?.why})`
@@ -480,13 +430,4 @@ function explained({ vm: { host, id }, what }: Ailment): string {
 
 async function type(chain: Chain, at: SimHost, line: Line | string): Promise<void> {
   await Promise.race([chain.type(at, line), chain.terminals.sleep(ADVICE_MS.each)])
-}
-
-async function until(
-  { shops, terminals }: Chain,
-  ms: number,
-  holds: () => Promise<boolean> | boolean,
-): Promise<void> {
-  const endMs = shops.world.nowMs + ms
-  while (!(await holds()) && shops.world.nowMs < endMs) await terminals.sleep(POLL_MS)
 }

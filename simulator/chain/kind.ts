@@ -5,6 +5,7 @@
 import type { Kind, Range } from '../kind.ts'
 import type { Finding } from './chain.ts'
 import { type SavedScript, variantOf } from './added-faults.ts'
+import { type Claim, CLAIMS } from './claims/told.ts'
 import { leftOut } from './coverage.ts'
 import { type ChainReport, runChain, type ChainOptions } from './run.ts'
 import { printStep } from './script.ts'
@@ -16,6 +17,8 @@ type Total = {
   readonly failed: readonly number[]
   /** Operations that never succeeded, spec keys that no guest had, and moments of a disk merge that no seed reached. */
   readonly leftOut: readonly string[]
+  /** Each kind of claim, with how often it was put to the test. */
+  readonly claims: readonly (readonly [Claim, number])[]
   readonly commands: number
   readonly cpuMs: number
 }
@@ -39,6 +42,7 @@ export const CHAIN: Kind<Range & Job, ChainReport, Total, Promise<ChainReport>> 
     seeds: reports.length,
     failed: reports.flatMap(({ ok, seed }) => (ok ? [] : seed)).toSorted((a, b) => a - b),
     leftOut: saved ? [] : leftOut(new Set(reports.flatMap(({ reached }) => reached))),
+    claims: CLAIMS.map((claim) => [claim, reports.reduce((sum, { claims }) => sum + claims[claim], 0)]),
     commands: reports.reduce((sum, { counts }) => sum + counts.commands, 0),
     cpuMs: reports.reduce((sum, { cpuMs }) => sum + cpuMs, 0),
   }),
@@ -54,6 +58,7 @@ export const CHAIN: Kind<Range & Job, ChainReport, Total, Promise<ChainReport>> 
     if (seeds === 1) return ''
     return lines([
       `${ok ? 'held' : 'FAILED'}: ${seeds - failed.length} of ${seeds} seeds, ${commands} commands in ${seconds(cpuMs)} s of CPU`,
+      `  claims tried: ${total.claims.map(([claim, times]) => `${claim} ${times}`).join(', ')}`,
       ...(ok ? [] : [`  failed: ${failed.join(' ')}`]),
       ...(total.leftOut.length === 0 ? [] : [`  never reached: ${total.leftOut.join(', ')}`]),
     ])

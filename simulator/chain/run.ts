@@ -13,6 +13,7 @@ import { stackOf, Violation } from '../scenario.ts'
 import { SIGNING_KEY } from '../upgrades.ts'
 import { World } from '../world.ts'
 import { Chain, type Finding } from './chain.ts'
+import type { Claim, Lie } from './claims/told.ts'
 import { ending } from './ending.ts'
 import type { Step } from './script.ts'
 import { OFFICE, PLACES, sourceOf } from './shops.ts'
@@ -24,6 +25,7 @@ export type ChainOptions = {
   /** A script to replay instead of the random commands and faults that the seed would generate. */
   readonly script?: readonly Step[] | undefined
   readonly isTraced?: boolean
+  readonly lie?: Lie
 }
 
 export type ChainReport = {
@@ -40,6 +42,8 @@ export type ChainReport = {
     readonly writes: number
     readonly merges: number
   }
+  /** How often each kind of claim was put to the test. */
+  readonly claims: Readonly<Record<Claim, number>>
   /** The operations, spec keys and moments of a disk merge that the run has covered (coverage.ts). */
   readonly reached: readonly string[]
   /** The commands and faults of the run if it has failed, and otherwise an empty list. */
@@ -54,7 +58,7 @@ const RUN_MS_MAX = 3_600_000
 const TRACE_LINES_MAX = 100_000
 
 export async function runChain(
-  { isTraced = false, script, shops }: ChainOptions,
+  { isTraced = false, lie, script, shops }: ChainOptions,
   seed: number,
   cpuMs: () => number,
 ): Promise<ChainReport> {
@@ -62,7 +66,7 @@ export async function runChain(
   const world = new World(seed, TRACE_LINES_MAX)
   const folder = mkdtempSync(join(tmpdir(), 'godwit-chain-'))
   writeFileSync(join(folder, KEY_FILE), SIGNING_KEY)
-  const chain = new Chain(world, shops, folder)
+  const chain = new Chain(world, shops, folder, lie)
   let week = chain.script
   const play = async (): Promise<void> => {
     await prepare(chain)
@@ -94,6 +98,7 @@ export async function runChain(
     atMs: Math.round(world.nowMs),
     cpuMs: Math.round(cpuMs() - before),
     counts: { commands, succeeded, faults, writes: chain.data.writes, merges },
+    claims: chain.told.tried,
     reached: [
       ...chain.coverage.reached,
       ...mergeMomentsOf(hosts),

@@ -61,6 +61,7 @@ longSerial(
       t.deepEqual(findings.map(printFinding), [], `npm run simulate -- chain --seed ${seed}`)
       t.true(counts.commands >= 100)
     })
+    for (const [claim, times] of total.claims) t.true(times > 0, `no seed has tried the claim "${claim}"`)
     const reached: string[] = []
     for (const script of [LOST_SITE, KEPT_COPY, EVACUATION, await starvation()]) {
       const report = await runHere(CHAIN, { ...JOB, script }, 1)

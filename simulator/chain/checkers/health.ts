@@ -1,11 +1,18 @@
 /** Finds, from the simulator's ground truth, the VMs that do not run as wanted or are not protected as their spec asks. */
 import { drillName } from '../../../node/features/backups/drill.ts'
+import type { ProblemView } from '../../../node/rpc/views.ts'
 import { stableOf } from '../../../node/state/mesh-fleets.ts'
 import { parseSpan } from '../../../node/vm/protection.ts'
 import type { SimHost } from '../../host.ts'
 import type { Orders } from '../orders.ts'
 import { FLEET, type Shops, type Vm } from '../shops.ts'
 import { isDrill } from './changes.ts'
+
+/**
+ * The time for which a problem may exist before `status` reports it. Other sites learn of a problem only with the next
+ * summary (digest) that its site publishes.
+ */
+export const UNNAMED_MS = 90_000
 
 export type Ailment = { readonly vm: Vm; readonly what: string }
 
@@ -27,6 +34,24 @@ export function canBeArmed(shops: Shops, { site, spec }: Vm): boolean {
     spec.devices !== undefined ||
     spec.nics.some(({ bridge, forwards }) => (bridge ?? forwards) !== undefined)
   return spec.protect?.rpo === '0' && hosts.length === 3 && !isChoosy && spec.dependsOn.length === 0
+}
+
+/** Returns whether a problem in `status` refers to a VM, either by name or as a problem of the VM's whole host or site. */
+export function names(
+  { kind, level, next, text, title, vms = [] }: ProblemView,
+  { address, host, record, site }: Vm,
+): boolean {
+  // These two kinds of `status` message report a past event, not a current problem.
+  if (kind === 'taken-over' || kind === 'recovered-site') return false
+  const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next, ...vms]
+  if (words.includes(address) || title.includes(`${record.name} at ${site}`)) return true
+  // The `status` message `unproven-vm` gives the fleet with its site, and the VM by its name alone. The two names
+  // differ once the VM was renamed.
+  if (kind === 'unproven-vm' && words.includes(site) && words.includes(record.name)) return true
+  const isOfPlace = level === 'act' && /host|site|group|disk|line/.test(kind)
+  return (
+    isOfPlace && [site, host.terms.name, `${site}/${host.terms.name}`].some((name) => words.includes(name))
+  )
 }
 
 function whyNotAsWanted(shops: Shops, vm: Vm): string | undefined {
