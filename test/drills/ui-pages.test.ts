@@ -208,7 +208,7 @@ test('a removed card leaves the next one its MAC address, and the graph says wha
   await open('office/accounts')
   await ui.shows('.plots', /Network[^]*QEMU does not count/)
   await ui.press('main', 'Hardware', 'Remove: Card 0 (office/accounts)')
-  t.regex(await ui.submit(), /^godwit vm set office\/accounts --remove-nic 0\n/)
+  t.regex(await ui.submit(), /^godwit vm set office\/accounts --remove-nic 0 --if-digest \w+\n/)
   await ui.shows('main', /Card 0\snetwork backoffice, mac 52:54:[^]*Forwarded ports\snone/)
   await ui.press('main', 'Summary')
   await ui.shows('.plots', /^(?![^]*QEMU)[^]*Network/)

@@ -163,3 +163,10 @@ test('the forms of an operator of a project stay within that project', async (t)
   t.regex(await ui.submit({ name: 'scales', subnet: '10.78.0.0/16' }), /--project retail/)
   await changeScheduledVm(t, 'b', '3h')
 })
+
+test('an operator of a site sees that its host is down', async (t) => {
+  await logIn('carl', '--site hill')
+  await mesh.end(mesh.peers.find(({ name }) => name === 'mast') as Peer, 'SIGTERM')
+  await ui.shows('main', /No answer from hill\/mast/)
+  t.notRegex(await ui.textOf('main'), /All is well/)
+})

@@ -105,3 +105,28 @@ test('a port is published on a host, and closed again', async (t) => {
   await ui.shows('main', /No port of a host leads into this network/)
   await until('the host to close the port', () => !/\b8080\b/.test(firewallOf(quay)))
 })
+
+test('a change that was prepared from an older state is refused, and the other change stays', async (t) => {
+  await ui.find('harbour/web')
+  await ui.press('main', 'Hardware', 'Add', 'Add a network card')
+  await godwit('vm set web --nic shop --nic user')
+  await t.throwsAsync(ui.submit(), { message: /somebody has changed web/ })
+  await ui.key('Escape')
+  t.regex(await godwit('vm show web -o yaml'), /kind: user/)
+
+  await godwit('network rule add shop allow --from web --to db')
+  await ui.find('Networks')
+  await ui.press('main', 'shop', 'Remove: rule 1')
+  await ui.shows('dialog', /remove rule 1: allow/)
+  await godwit('network rule add shop deny --from db --to internet --at 1')
+  await t.throwsAsync(ui.submit(), { message: /rule 1 is now "deny/ })
+  await ui.key('Escape')
+  t.regex(await godwit('network rule list shop'), /deny[^]*allow/)
+})
+
+test('a console whose peer is silent gives no verdict', async (t) => {
+  await ui.find('Overview')
+  await mesh.end(quay, 'SIGTERM')
+  await ui.shows('body', /does not answer/)
+  t.notRegex(await ui.textOf('h1'), /All is well/)
+})

@@ -210,14 +210,20 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
     aliases: ['rm'],
     summary: 'Remove a rule',
     arguments: [NETWORK, { name: 'number', summary: 'as in `network rule list`' }],
-    options: [DRY_RUN],
+    options: [
+      { flags: '--if-rule <text>', summary: 'refuse unless the rule reads as --dry-run has printed it' },
+      DRY_RUN,
+    ],
     examples: [['network rule remove shop 2', 'the later ones move up']],
     timeout: '2m',
     run(session) {
       const number = session.word('number')
       if (!/^[1-9]\d*$/.test(number))
         usage(`${number} is not the number of a rule`, `godwit network rule list ${session.word('network')}`)
-      return changeNetwork(session, 'network.rule.remove', { number: Number(number) })
+      return changeNetwork(session, 'network.rule.remove', {
+        number: Number(number),
+        ifRule: session.text('ifRule'),
+      })
     },
   },
   {

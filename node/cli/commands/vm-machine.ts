@@ -83,6 +83,10 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       FAILOVER_FLAG,
       { flags: '--detach', summary: 'with --failover, return without waiting until it is armed' },
       { flags: '--now', summary: 'give it to the running guest, or refuse it; alone, the changes that wait' },
+      {
+        flags: '--if-digest <digest>',
+        summary: 'refuse if the spec has changed since `vm show --json` gave this digest',
+      },
       ...QUEUE_FLAGS,
       DRY_RUN,
     ],
@@ -139,6 +143,7 @@ async function setOnce(
   let basis: Answer<'vm.show'> | undefined
   const read: Read = async () =>
     (basis ??= waiting === undefined ? await session.get('vm.show', { name }) : lastSeen(waiting))
+  await checkDigest(session, read)
   const nics = await cardsOf(session, read)
   const sidecar = session.text('sidecar')
   const { container, sidecars } = session.list('folder').length > 0 ? (await read()).spec : {}
@@ -182,6 +187,18 @@ async function setOnce(
   )
     return 1
   return waiting === undefined ? sendChanges(session, params) : enqueueChanges(session, waiting, params)
+}
+
+/** Refuses a change that was prepared from an older spec. The request is then bound to the spec that was read here. */
+async function checkDigest(session: Session, read: Read): Promise<void> {
+  const given = session.text('ifDigest')
+  if (given === undefined) return
+  const { spec } = await read()
+  if ((await import('../../vm/spec-digest.ts')).shortDigestOf(spec) !== given)
+    usage(
+      `somebody has changed ${spec.name} since this change was prepared, so nothing was changed`,
+      `godwit vm show ${session.word('vm')}, and prepare the change again`,
+    )
 }
 
 /**

@@ -71,8 +71,11 @@ export class Run {
     let exit = 0
     try {
       for (const order of this.#request.orders) await checkOrder(this.#session, order)
-      for (const [at, words] of this.#state.lines.entries())
-        exit ||= at > 0 && this.#presses > 0 ? INTERRUPTED : await runCli(words, io)
+      for (const [at, words] of this.#state.lines.entries()) {
+        if (at > 0 && this.#presses > 0) exit ||= INTERRUPTED
+        if (exit === 0) exit = await runCli(words, io)
+        else io.err(`This command was not run: godwit ${words.join(' ')}\n`)
+      }
     } catch (error) {
       const failure = envelopeOf(error, '')
       io.err(printError(failure, this.#request.purpose === 'check'))

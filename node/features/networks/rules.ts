@@ -28,11 +28,17 @@ export const NETWORK_RULES = {
     return yield* commit(context, { network, command, dryRun, notes, text })
   },
 
-  *'network.rule.remove'(context, { params: { dryRun, name, number } }) {
+  *'network.rule.remove'(context, { params: { dryRun, ifRule, name, number } }) {
     const network = yield* currentNetwork(context, name)
     const check = `godwit network rule list ${network.name}`
     const rule =
       network.rules[number - 1] ?? refuse({ code: 'NOT_FOUND', what: 'rule', name: `${number}`, check })
+    if (ifRule !== undefined && ifRule !== printRule(rule))
+      refuse({
+        code: 'USAGE',
+        why: `rule ${number} is now "${printRule(rule)}", so nothing was removed`,
+        next: check,
+      })
     const command = { kind: 'rule-remove', network: network.id, rule } as const
     const text = `remove rule ${number}: ${printRule(rule)}`
     return yield* commit(context, { network, command, dryRun, text })

@@ -9,6 +9,7 @@ import { find, reportedVms } from '../../toolkit/lookup.ts'
 import { MIB, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { namedSpecOf, specOf } from '../../vm/stored-spec.ts'
+import { shortDigestOf } from '../../vm/spec-digest.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
 import { networksIn } from '../networks/addresses.ts'
 import { breachOf } from '../placement/rule-checks.ts'
@@ -30,6 +31,7 @@ export const VM_DETAIL = {
       vm: view,
       ...(work && { work }),
       spec,
+      digest: shortDigestOf(spec),
       protect: context.points.ruleOf(vm),
       diskSizesMiB: diskSizesOf(vm),
       ...networksOf(vm),

@@ -142,7 +142,13 @@ export const NETWORK_ACCESS_OPERATIONS = {
   'network.leave': { ...CHANGE, params: changing.extend({ laptop: typedName }) },
   'network.rule.list': { ...READ, answer: z.array(ruleView), kind: 'network-rule' },
   'network.rule.add': { ...CHANGE, params: changing.extend({ ...ruleFields, at: ruleNumber.optional() }) },
-  'network.rule.remove': { ...CHANGE, params: changing.extend({ number: ruleNumber }) },
+  'network.rule.remove': {
+    ...CHANGE,
+    params: changing.extend({
+      number: ruleNumber,
+      ifRule: text.optional().describe('refuse unless the rule reads like this'),
+    }),
+  },
   'network.rule.default': { ...CHANGE, params: changing.extend({ action: ruleAction }) },
   'network.check': {
     params: z.strictObject({

@@ -149,6 +149,7 @@ export const VMS = {
     answer: z.object({
       vm: vmView,
       spec: vmSpec,
+      digest: z.string().optional().describe('names this state of the spec, for `vm set --if-digest`'),
       protect: protectionInForce
         .optional()
         .describe(

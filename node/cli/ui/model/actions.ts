@@ -25,7 +25,7 @@ export const ACTIONS = {
   run: { needs: 'vm.create', flags: `image site host start ${MACHINE} ${CONTAINER}` },
   'vm set': {
     needs: 'vm.set',
-    flags: `${MACHINE} ${QEMU} ${CONTAINER} image add-disk remove-disk remove-nic remove-volume eject unset-env policy now`,
+    flags: `${MACHINE} ${QEMU} ${CONTAINER} image add-disk remove-disk remove-nic remove-volume eject unset-env policy now if-digest`,
   },
   'vm rename': { needs: 'vm.set' },
   'vm start': { needs: 'vm.start' },
@@ -57,7 +57,7 @@ export const ACTIONS = {
   'network create': { needs: 'network.create', flags: 'subnet default project' },
   'network delete': { needs: 'network.delete' },
   'network rule add': { needs: 'network.rule.add', flags: 'from to port protocol at' },
-  'network rule remove': { needs: 'network.rule.remove' },
+  'network rule remove': { needs: 'network.rule.remove', flags: 'if-rule' },
   'network publish': { needs: 'network.publish', flags: 'port host' },
   'network unpublish': { needs: 'network.unpublish', flags: 'host' },
   'peer drain': { needs: 'peer.drain', flags: 'move-vms to undo move-back' },

@@ -1,6 +1,6 @@
 /** The networks that span sites, and the page of one network with its members, rules and published ports. */
 import { Plus } from 'lucide-preact'
-import { trafficOf } from '../../../../drivers/network/rule-text.ts'
+import { printRule, trafficOf } from '../../../../drivers/network/rule-text.ts'
 import type { Answer } from '../../../../rpc/operations.ts'
 import { ActionButton } from '../parts/actions.tsx'
 import { Card, Heading, Loaded } from '../parts/layout.tsx'
@@ -128,12 +128,12 @@ const Rules = ({ default: otherwise, name: network, rules }: Network) => (
         {
           title: 'Actions',
           kind: 'controls',
-          cell: ({ number }) => (
+          cell: (rule) => (
             <ActionButton
               label="Remove"
-              subject={`rule ${number}`}
+              subject={`rule ${rule.number}`}
               command="network rule remove"
-              values={{ network, number: String(number) }}
+              values={{ network, number: String(rule.number), 'if-rule': printRule(rule) }}
               hasPreview
               isDangerous
             />

@@ -7,33 +7,50 @@ import { ActionButton } from '../parts/actions.tsx'
 import { ShellLines } from '../parts/command.tsx'
 import { Time } from '../parts/events.tsx'
 import { RunningWork } from '../parts/jobs.tsx'
-import { ageOf, capitalised, Card, Heading, Meter, Sign } from '../parts/layout.tsx'
+import { ageOf, capitalised, Card, Heading, Meter, Notice, Sign } from '../parts/layout.tsx'
 import { SitesCard } from '../parts/map.tsx'
 import { addHostOffer } from '../parts/offers.tsx'
 import { type Column, Table } from '../parts/table.tsx'
-import { hostsAt, linkTo, mayRun, mesh, placeOf, setup, type Site, type Vm, vmsAt } from '../state/mesh.ts'
+import {
+  type Host,
+  hostsAt,
+  isSilent,
+  linkTo,
+  mayRun,
+  mesh,
+  placeOf,
+  setup,
+  type Site,
+  type Vm,
+  vmsAt,
+  vmsOn,
+} from '../state/mesh.ts'
 import { href } from '../state/route.ts'
 import { diskShare, rankedSites } from '../state/tones.ts'
 import { CreateButton } from './create.tsx'
 
 const PROBLEMS_SHOWN = 4
+const OUTAGES_NAMED = 8
 /** A longer purpose does not fit on a button. */
 const LABEL_LENGTH_MAX = 36
 
 const isRunning = ({ seenAt, state }: Vm): boolean => state === 'running' && seenAt === null
+const shouldRun = ({ wanted }: Vm): boolean => wanted === 'running'
 const answers = ({ outOfSightSince }: { outOfSightSince: string | null }): boolean => outOfSightSince === null
 
 export function OverviewPage() {
   const { hosts, problems, site, sites, vms } = mesh()
   const [showsAll, setShowsAll] = useState(false)
+  const wanted = vms.filter(shouldRun)
   const counts = [
     `${sites.filter(answers).length} of ${many(sites.length, 'site')}`,
     `${hosts.filter(({ state }) => state === 'alive').length} of ${many(hosts.length, 'host')}`,
-    `${vms.filter(isRunning).length} of ${many(vms.length, 'VM')} running`,
+    `${wanted.filter(isRunning).length} of ${many(wanted.length, 'VM')} running`,
   ]
   const shown = showsAll ? problems : problems.slice(0, PROBLEMS_SHOWN)
   // The peer tells the problems of the mesh only to an operator of the whole mesh.
-  const calm = (setup().rights.site ?? setup().rights.project) ? 'Overview' : 'All is well'
+  const isNarrow = (setup().rights.site ?? setup().rights.project) !== undefined
+  const calm = isNarrow || isSilent.value ? 'Overview' : 'All is well'
   return (
     <>
       <Heading
@@ -47,6 +64,7 @@ export function OverviewPage() {
         <ActionButton {...addHostOffer(site)} />
         <CreateButton />
       </Heading>
+      {isNarrow && <Outages />}
       {problems.length > 0 && (
         <ul class="card problems" aria-label="Problems">
           {shown.map((problem) => (
@@ -75,6 +93,23 @@ export function OverviewPage() {
           empty="No site is known."
         />
       </Card>
+    </>
+  )
+}
+
+/** Tells an operator of one site or project which hosts and VMs of that scope are down. */
+function Outages() {
+  const { hosts, vms } = mesh()
+  const { site } = setup().rights
+  const isNeeded = (host: Host): boolean => host.site === site || vmsOn(host).length > 0
+  const silent = hosts.filter((host) => isNeeded(host) && !answers(host) && host.state !== 'asleep')
+  const named = (all: readonly (Host | Vm)[]): string =>
+    all.slice(0, OUTAGES_NAMED).map(placeOf).join(', ') + (all.length > OUTAGES_NAMED ? ', and more' : '')
+  const down = vms.filter((vm) => shouldRun(vm) && !isRunning(vm))
+  return (
+    <>
+      {silent.length > 0 && <Notice tone="bad">No answer from {named(silent)}.</Notice>}
+      {down.length > 0 && <Notice tone="warn">Not seen running: {named(down)}.</Notice>}
     </>
   )
 }
@@ -160,7 +195,8 @@ const SITE_COLUMNS: Column<Site>[] = [
             {vms}, last reported {ageOf(seenAt)} ago
           </span>
         )
-      return `${vmsAt(name).filter(isRunning).length} of ${vms} running`
+      const wanted = vmsAt(name).filter(shouldRun)
+      return `${wanted.filter(isRunning).length} of ${wanted.length} running`
     },
   },
   { title: 'Hosts', kind: 'wide', cell: ({ peers, peersAlive }) => `${peersAlive} of ${peers}` },

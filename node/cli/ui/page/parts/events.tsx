@@ -2,10 +2,12 @@
 import { eventOf } from '../../../../endpoints/status/page-items.ts'
 import { when, zone } from '../../../../endpoints/status/page/phrases.ts'
 import type { Given } from '../../../../rpc/operations.ts'
-import { nowMs } from '../state/mesh.ts'
+import { meshWideMs, nowMs } from '../state/mesh.ts'
 import { useRead } from '../state/reads.ts'
 import { Card, Loaded, Sign } from './layout.tsx'
 import { Table } from './table.tsx'
+
+const EVENTS_MS = 5_000
 
 export const Time = ({ at }: { at: string }) => (
   <time dateTime={at} title={new Date(at).toLocaleString('en-GB', zone)}>
@@ -15,7 +17,7 @@ export const Time = ({ at }: { at: string }) => (
 
 export const EventsCard = ({ filter }: { filter: Given<'events'> }) => (
   <Card title="Events">
-    <Loaded reading={useRead('events', filter)}>
+    <Loaded reading={useRead('events', { ...filter, whole: true }, meshWideMs(EVENTS_MS))}>
       {(events) => (
         <Table
           rows={events.map((event) => ({ ...event, ...eventOf(event) })).toReversed()}

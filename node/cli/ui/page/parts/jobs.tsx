@@ -45,7 +45,7 @@ function JobProgress({ job }: { job: Job }) {
       {awaited && <p class="warn">It waits for {awaited}.</p>}
       <p class="soft">
         {amount(shown) || `${capitalised(job.phase)}.`}{' '}
-        {downtime(shown) && `The guest will pause for ${downtime(shown)}.`}
+        {downtime(shown) && `The guest will be down for ${downtime(shown)}.`}
       </p>
       {wireBytes > 0 && (
         <small>

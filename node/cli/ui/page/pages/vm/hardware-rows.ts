@@ -9,8 +9,14 @@ import { NicPicks } from '../../parts/nic-picks.tsx'
 
 export type Shown = Answer<'vm.show'>
 
-/** An offer of `vm set`. With `isHot`, a running guest can get the change at once. */
-export type Change = Partial<Offer> & { readonly label: string; readonly isHot?: boolean }
+/** An offer of `vm set`. */
+export type Change = Partial<Offer> & {
+  readonly label: string
+  /** Whether a running guest can get the change at once. */
+  readonly isHot?: boolean
+  /** Whether it repeats a list or names a position, so that it would undo what somebody else has changed meanwhile. */
+  readonly isOfList?: boolean
+}
 export type Row = {
   readonly part: string
   /** The key of the spec, if the row does not itself tell a waiting change from what the guest has. */
@@ -34,25 +40,29 @@ const listEdit = (name: string, texts: readonly string[], none: Value = 'none'):
   edit(
     { [name]: texts },
     {
+      isOfList: true,
       complete: (values) =>
         name in values && textsOf(values[name]).length === 0 ? { ...values, [name]: none } : values,
     },
   )
 
-export function hardwareOf(shown: Shown): Row[] {
+/** @param waiting The keys of the spec that the guest gets at its next start, which its host knows before any report does. */
+export function hardwareOf(shown: Shown, waiting: readonly string[]): Row[] {
   const { cpus, memoryMiB, nics } = shown.spec
   const { runsWith = shown.spec } = shown.vm
-  const pending = (now: string, next: string): string =>
-    now === next ? now : `${now}; ${next} at the next start`
+  const pending = (key: string, now: string, next: string): string => {
+    if (!waiting.includes(key)) return next
+    return `${now === next ? '' : `${now}; `}${next} at the next start`
+  }
   return [
     {
       part: 'CPUs',
-      text: pending(`${runsWith.cpus}`, `${cpus}`),
+      text: pending('cpus', `${runsWith.cpus}`, `${cpus}`),
       changes: [edit({ cpus: `${cpus}` }, { isHot: true })],
     },
     {
       part: 'Memory',
-      text: pending(size(runsWith.memoryMiB * MIB), size(memoryMiB * MIB)),
+      text: pending('memoryMiB', size(runsWith.memoryMiB * MIB), size(memoryMiB * MIB)),
       changes: [edit({ memory: exactSize(memoryMiB) }, { isHot: true })],
     },
     ...disksOf(shown).map((row) => ({ ...row, key: 'disks' })),
@@ -63,7 +73,10 @@ export function hardwareOf(shown: Shown): Row[] {
         .replace(/^user/, 'behind its host')
         .replaceAll('=', ' ')
         .replaceAll(',', ', '),
-      changes: [edit({ nic: nicText(nic) }, cardFields(shown, at)), removal({ 'remove-nic': `${at}` })],
+      changes: [
+        edit({ nic: nicText(nic) }, cardFields(shown, at)),
+        { ...removal({ 'remove-nic': `${at}` }), isOfList: true },
+      ],
     })),
   ]
 }
@@ -72,6 +85,7 @@ export function hardwareOf(shown: Shown): Row[] {
 const cardFields = ({ spec: { nics } }: Shown, at: number): Partial<Change> => ({
   fields: 'nic:1',
   picks: NicPicks,
+  isOfList: true,
   complete(values) {
     const [typed] = textsOf(values['nic'])
     return typed === undefined ? values : { ...values, nic: nics.map(nicText).toSpliced(at, 1, typed) }

@@ -18,7 +18,8 @@ import {
 
 export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
   const waiting = useRead('vm.addresses', { name: vm.id }).value?.atNextStart ?? []
-  const offerOf = ({ fields = '', isHot = false, values, ...change }: Change, part?: string): Offer => {
+  const offerOf = (given: Change, part?: string): Offer => {
+    const { fields = '', isHot = false, isOfList, values, ...change } = given
     const now = isHot && isQemu(shown) && vm.state === 'running'
     return {
       about: '',
@@ -26,7 +27,7 @@ export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
       command: 'vm set',
       subject: part === undefined ? placeOf(vm) : `${part} (${placeOf(vm)})`,
       fields: now ? `${fields} now` : fields,
-      values: { vm: placeOf(vm), now, ...values },
+      values: { vm: placeOf(vm), now, ...(isOfList && { 'if-digest': shown.digest }), ...values },
     }
   }
   const tableOf = (rows: readonly Row[], title: string) => (
@@ -75,7 +76,7 @@ export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
             />
           }
         >
-          {tableOf(hardwareOf(shown), 'Part')}
+          {tableOf(hardwareOf(shown, waiting), 'Part')}
         </Card>
         <Card title="Options">{tableOf(optionsOf(shown), 'Option')}</Card>
       </div>

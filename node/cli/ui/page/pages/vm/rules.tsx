@@ -99,6 +99,7 @@ export function ProtectionTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) 
 function rulesOf(vm: Vm, { protect = {}, spec: { failover, protect: own } }: Shown): Rule[] {
   const { every, keep = DEFAULT_KEEP, remoteRpo, replicas = [], rpo } = protect
   const hasStandby = isSynchronous(protect)
+  const ageLimit = (hasStandby ? remoteRpo : rpo) ?? DEFAULT_RPO
   const isTakenBySite = failover === 'site'
   const offer = (label: string, values: Values = {}): Offer => ({
     label,
@@ -137,7 +138,7 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover, protect: own } }: Sho
     ? { ...offer('End', { failover: hasStandby ? 'automatic' : 'manual' }), isDangerous: true }
     : {
         ...offer('Add', { failover: 'site' }),
-        about: `The holder of the replica starts ${vm.name} when its site is lost. The price: ${priceOfSiteFailover(vm.name, (hasStandby ? remoteRpo : rpo) ?? DEFAULT_RPO)}.`,
+        about: `The holder of the replica starts ${vm.name} when its site is lost. The price: ${priceOfSiteFailover(vm.name, ageLimit)}.`,
       }
   return [
     {
@@ -153,7 +154,7 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover, protect: own } }: Sho
     },
     {
       name: 'Replica',
-      text: replicas.length > 0 ? `at ${replicas.join(', ')}` : 'none',
+      text: replicas.length > 0 ? `at ${replicas.join(', ')}, at most ${ageLimit} old` : 'none',
       offers: [replicaEdit],
     },
     {

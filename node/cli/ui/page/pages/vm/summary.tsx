@@ -2,6 +2,7 @@
 import { useState } from 'preact/hooks'
 import { eventOf } from '../../../../../endpoints/status/page-items.ts'
 import { size, when } from '../../../../../endpoints/status/page/phrases.ts'
+import type { Answer } from '../../../../../rpc/operations.ts'
 import { defaultPasswordIn, defaultUserIn } from '../../../../../vm/cloud-defaults.ts'
 import { CopyButton, Output, ShellLines } from '../../parts/command.tsx'
 import { LoadCard } from '../../parts/graphs.tsx'
@@ -18,6 +19,8 @@ const ESCAPES = /\p{Cc}\[[\d;?!=]*[a-z]|[^\P{Cc}\n\t]/giu
 export function SummaryTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) {
   const link = (tab: string, text: string) => <a href={href('vm', vm.id, tab)}>{text}</a>
   const change = mayRun('vm set') ? 'Change' : 'Details'
+  const addresses = useRead('vm.addresses', { name: vm.id })
+  const waiting = addresses.value?.atNextStart ?? []
   const listed = [
     { part: 'CPUs', text: vm.cpus },
     { part: 'Memory', text: size(vm.memoryMiB * MIB) },
@@ -29,14 +32,17 @@ export function SummaryTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) {
         <LoadCard id={vm.id} trafficNote={shown.value && trafficNoteFor(shown.value)} />
       </div>
       <div class="stack">
-        <Access vm={vm} shown={shown.value} />
+        <Access vm={vm} shown={shown.value} reading={addresses} />
         <Card title="Hardware" aside={link('hardware', change)}>
           <Facts
-            rows={(shown.value ? hardwareOf(shown.value) : listed).map(({ part, text }) => [part, text])}
+            rows={(shown.value ? hardwareOf(shown.value, waiting) : listed).map(({ part, text }) => [
+              part,
+              text,
+            ])}
           />
         </Card>
         <Card title="Lately" aside={link('events', 'All events')}>
-          <Loaded reading={useRead('events', { vm: vm.id, limit: 3 })}>
+          <Loaded reading={useRead('events', { vm: vm.id, limit: 3, whole: true })}>
             {(events) =>
               events.length === 0 ? (
                 <p class="pad soft">No event is known.</p>
@@ -72,8 +78,15 @@ export const SerialLog = ({ lines, vm }: { vm: Vm; lines: number }) => (
   </Loaded>
 )
 
-function Access({ shown, vm }: { vm: Vm; shown: Shown | undefined }) {
-  const reading = useRead('vm.addresses', { name: vm.id })
+function Access({
+  reading,
+  shown,
+  vm,
+}: {
+  vm: Vm
+  shown: Shown | undefined
+  reading: Reading<Answer<'vm.addresses'>>
+}) {
   const [login, setLogin] = useState('')
   // The host records each read of the user data, so it is read only on request.
   const reveal = (): void =>
