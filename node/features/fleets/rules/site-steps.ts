@@ -12,13 +12,7 @@ import { describeFailure } from '../../../../protocols/errors.ts'
 import type { FleetReport, SiteFleetState } from '../../../../protocols/fleets.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { isActive, type WallTime } from '../../../../protocols/rate/schedule.ts'
-import {
-  type Edition,
-  fleetOfVm,
-  type Head,
-  type Member,
-  type SiteFleet,
-} from '../../../state/site-fleets.ts'
+import { fleetOfVm, type Head, type Member, type SiteFleet } from '../../../state/site-fleets.ts'
 import { deletedUnder, type SiteState, type SiteVm } from '../../../state/site.ts'
 import { countOf } from './counts.ts'
 import { isConflict, isLasting } from './local-changes.ts'
@@ -44,7 +38,7 @@ import {
 } from './members.ts'
 import { recordNamed } from '../../../state/volumes.ts'
 import { afterReplacement } from './compare-disks.ts'
-import type { BootTrial } from '../../../vm/boot-trial.ts'
+import { type BootTrial, HOLD_MS } from '../../../vm/boot-trial.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { isUnder } from '../../../vm/spec-paths.ts'
 import { type Placed, placedIn } from '../../../state/fleet-vms.ts'
@@ -221,7 +215,7 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
     return commit({ member: { ...member, failingMs: Math.round(failingMs) } })
   if (passingMs !== undefined && phase === 'checking')
     return commit({ member: { ...member, phase: 'baking' } })
-  if (passingMs !== undefined && (phase !== 'baking' || hasBaked(has, passingMs, boot)))
+  if (passingMs !== undefined && (phase !== 'baking' || hasBaked(member, passingMs, boot)))
     return commit(passed(member, boot?.state !== 'silent'))
   const hasTime = failingMs < has.deadlineMs && boot?.state !== 'failed'
   if (passingMs !== undefined || hasTime || phase === 'stuck' || head.isHeld) return { kind: 'check', placed }
@@ -230,8 +224,11 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
   return commit({ ...wayBack(scene, placed), head: { ...head, failed } })
 }
 
-function hasBaked({ bakeMs, deadlineMs }: Edition, passingMs: number, boot: BootTrial | undefined): boolean {
-  const watchMs = boot?.state === 'silent' ? Math.min(deadlineMs, SILENT_MS) : 0
+function hasBaked({ before, has }: Member, passingMs: number, boot: BootTrial | undefined): boolean {
+  const { bakeMs, deadlineMs } = has
+  // A new VM has no working guest to go back to, so it is not held up for long.
+  const silentMs = before === undefined ? HOLD_MS : SILENT_MS
+  const watchMs = boot?.state === 'silent' ? Math.min(deadlineMs, silentMs) : 0
   return passingMs >= Math.max(bakeMs, watchMs) && boot?.state !== 'starting'
 }
 
