@@ -110,6 +110,9 @@ test.serial(
     closed = undefined
     const [oldest] = await listed(heron, bucket)
     t.is((await result(heron, `backup prune ${bucket} harbour/web --point ${oldest?.id} --yes`))['left'], '1')
+    // The refused backups stay a problem until one succeeds.
+    await until('the refusal to be a problem', async () => /answers 403/.test(await problems(crane)))
+    must(await typed(heron, `vm backup web --to ${bucket}`))
 
     // In place.
     await counted(crane, id, most + 20)
