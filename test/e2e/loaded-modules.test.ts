@@ -23,7 +23,7 @@ const VM_LIST: Uses = {
   protocols: 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
   'protocols/web/address-attempts.ts': 'any command may connect to a name over a slow link',
-  'storage/{pipe-path,zeros,images/image-reader,files/{import/{byte-stream,pipe-frames},system/{durable,full-writes,holes}}}.ts':
+  'storage/{pipe-path,zeros,images/image-reader,files/{import/{byte-stream,pipe-frames},system/{durable,full-writes,holes,inodes}}}.ts':
     'commands that name files',
   '{node/cluster/peers/restart*,protocols/roles/{spread,targets}}.ts': 'the row of peer restart',
   'node/reconcile/stop-order.ts': 'the row of vm failover',

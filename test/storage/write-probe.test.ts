@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
+import { fileFailure } from '../../storage/files/system/durable.ts'
 import { probeDataFolder } from '../../storage/files/system/write-probe.ts'
 
 const INODES = 8
@@ -37,4 +38,5 @@ for (const inside of ['.', 'disks'])
       for (let file = 0; file < INODES; file++) writeFileSync(join(disk, String(file)), '')
     })
     await t.throwsAsync(probeDataFolder(folder, false), { message: /has run out of inodes/ })
+    t.like(fileFailure({ code: 'ENOSPC' }, join(disk, 'more')), { code: 'DISK_FULL', lacksInodes: true })
   })

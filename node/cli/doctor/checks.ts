@@ -80,7 +80,12 @@ export type Facts = {
   readonly ports: readonly { readonly port: number; readonly key: string; readonly isTaken: boolean }[]
   /** Whether the clock is synchronised, or undefined if the host cannot tell. */
   readonly isClockSynchronised: boolean | undefined
-  readonly disk: { readonly totalBytes: number; readonly freeBytes: number; readonly isMemory: boolean }
+  readonly disk: {
+    readonly totalBytes: number
+    readonly freeBytes: number
+    readonly isMemory: boolean
+    readonly lacksInodes?: boolean
+  }
   /** The DNS names that this host has to resolve. */
   readonly names: readonly { readonly name: string; readonly of: string; readonly isResolved: boolean }[]
   /** The driver programs that the configuration names. */
@@ -502,7 +507,7 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'disk',
     looksAt: 'how much room the data folder has, and whether it outlives a reboot',
-    judge({ absence, dataDir, disk: { freeBytes, isMemory, totalBytes } }) {
+    judge({ absence, dataDir, disk: { freeBytes, isMemory, lacksInodes, totalBytes } }) {
       if (absence !== undefined) return [skipped(`${dataDir} is locked or not mounted`)]
       if (totalBytes === 0)
         return [problem(`the file system of ${dataDir} cannot be read`, `df -h ${dataDir}`)]
@@ -516,6 +521,8 @@ export const CHECKS: readonly Check[] = [
             ? warning(room, next)
             : ok(room),
       ]
+      if (lacksInodes === true)
+        rows.push(problem(`the file system of ${dataDir} has run out of inodes`, `df --inodes ${dataDir}`))
       if (isMemory)
         rows.push(
           problem(`${dataDir} is in memory, and lost at a reboot`, 'a folder on a disk, with --data-dir'),

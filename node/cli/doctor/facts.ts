@@ -6,6 +6,7 @@ import { lookup } from 'node:dns/promises'
 import { existsSync, statSync, statfsSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
+import { lacksInodesAt } from '../../../storage/files/system/inodes.ts'
 import type { DialBack, PeerView, SiteView, StatusView } from '../../rpc/views.ts'
 import type { Config } from '../../base/config/config.ts'
 import type { Facts } from './checks.ts'
@@ -109,7 +110,11 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
       })),
     ),
     isClockSynchronised,
-    disk: { ...host.disk(), isMemory: isInMemory(existing(dataDir)) },
+    disk: {
+      ...host.disk(),
+      isMemory: isInMemory(existing(dataDir)),
+      lacksInodes: lacksInodesAt(existing(dataDir)),
+    },
     names,
     webTrials,
     networks:

@@ -3,6 +3,7 @@ import type { Stats } from 'node:fs'
 import { access, mkdir, open, readdir, rename, stat, unlink, type FileHandle } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { failureOf, type Failure, GodwitError } from '../../../protocols/errors.ts'
+import { lacksInodesAt } from './inodes.ts'
 
 /** The suffix of files that are being written, or that a crashed process has left unfinished. */
 export const PARTIAL = '.partial'
@@ -112,7 +113,8 @@ export async function syncFolder(folder: string): Promise<void> {
  */
 export function fileFailure(error: unknown, path: string): Failure {
   const failure = failureOf(error)
-  if (failure.code === 'DISK_FULL') return { ...failure, path }
+  if (failure.code === 'DISK_FULL')
+    return { ...failure, path, ...(lacksInodesAt(dirname(path)) && { lacksInodes: true }) }
   return failure.code === 'IO'
     ? { ...failure, path, why: failure.why.replace(/, \w+ '[^']*\.partial'.*/s, '') }
     : failure

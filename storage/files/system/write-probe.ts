@@ -4,9 +4,7 @@ import { open, stat, statfs, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { exists, fileFailure } from './durable.ts'
-
-/** A VM takes a few dozen files. A start that fails for lack of them frees some again, so the count rarely stays at 0. */
-const INODES_MIN = 32
+import { lacksInodes } from './inodes.ts'
 
 /**
  * Overwrites the file `probe` in a folder. Without `writesData` the file is only opened for writing and synced, which
@@ -33,10 +31,9 @@ export async function probeDataFolder(folder: string, writesData: boolean): Prom
 
 async function probeFileSystem(path: string, writesData: boolean): Promise<void> {
   // An overwrite needs no free block and no free inode. A file system that does not count them reports a total of 0.
-  const { bavail, blocks, ffree, files } = await statfs(path)
-  if (blocks > 0 && bavail === 0) throw new GodwitError({ code: 'DISK_FULL', path })
-  if (files > 0 && ffree <= Math.min(INODES_MIN, files / 64))
-    throw new GodwitError({ code: 'DISK_FULL', path, lacksInodes: true })
+  const room = await statfs(path)
+  if (room.blocks > 0 && room.bavail === 0) throw new GodwitError({ code: 'DISK_FULL', path })
+  if (lacksInodes(room)) throw new GodwitError({ code: 'DISK_FULL', path, lacksInodes: true })
   await writeProbe(path, writesData).catch((error: unknown) => {
     throw new GodwitError(fileFailure(error, path))
   })

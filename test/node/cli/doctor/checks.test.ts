@@ -194,6 +194,12 @@ const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, 
     /10\.0 GiB of 100/,
     { disk: { totalBytes: 100 * GIB, freeBytes: 10 * GIB, isMemory: false } },
   ],
+  [
+    'disk',
+    'problem',
+    /run out of inodes/,
+    { disk: { totalBytes: 100 * GIB, freeBytes: 90 * GIB, isMemory: false, lacksInodes: true } },
+  ],
   ['disk', 'problem', /in memory/, { disk: { totalBytes: 100 * GIB, freeBytes: 90 * GIB, isMemory: true } }],
   [
     'names',
