@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
+import { online } from '../guest/online.ts'
 
 /** @returns The path of the program. */
 export function fromConda(name: string, program = name): string {
@@ -19,6 +20,6 @@ export function fromConda(name: string, program = name): string {
     'conda-forge',
     name,
   ]
-  if (!existsSync(path)) execFileSync('micromamba', words)
+  if (!existsSync(path)) execFileSync(...online('micromamba', words))
   return path
 }
