@@ -13,7 +13,11 @@ import { tryDryRuns } from './dry-runs.ts'
 import { tryFiles } from './files.ts'
 import { isBounded, tryLosses } from './losses.ts'
 
+/** The time in which the office hears of the guests that the last phase has started. It speaks as of the last report. */
+const REPORT_MS = 15_000
+
 export async function tryClaims(chain: Chain): Promise<void> {
+  await chain.terminals.sleep(REPORT_MS)
   await tryAllIsWell(chain)
   if (chain.shops.world.seed % 4 === 1) return tryLosses(chain)
   await tryFiles(chain)
