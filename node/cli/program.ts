@@ -1,6 +1,6 @@
 /** Runs a command line: parses it by the table of commands, and prints every failure in one place. */
 import { Command as Parser, CommanderError, Help, Option } from 'commander'
-import { failureOf, GodwitError } from '../../protocols/errors.ts'
+import { GodwitError } from '../../protocols/errors.ts'
 import { CONFIG_KEYS, type Flags } from '../base/config/config-keys.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
@@ -23,6 +23,7 @@ import { commandLists, optionGroups, overview, pathOf, withExamples } from './he
 import { failureAsTyped, withFullName } from './output/hints.ts'
 import { withStartCommand } from './start-command.ts'
 import { checkDestinations } from './input/destinations.ts'
+import { unlessAsleep } from './sleeping-hosts.ts'
 
 /** The timeout of commands that set no `timeout` of their own. */
 const TIMEOUT = '10s'
@@ -151,18 +152,8 @@ async function runForNames(session: Session, command: Command): Promise<number> 
   return runOne(session, command)
 }
 
-/** Runs a command for one name. A sleeping host does not fail a dry run, because the real command would wake it. */
-async function runOne(session: Session, command: Command): Promise<number> {
-  try {
-    return await carryOut(session, command)
-  } catch (error) {
-    const failure = failureOf(error)
-    if (failure.code !== 'HOST_ASLEEP' || !session.has('dryRun')) throw error
-    await session.print('sleep-plan', 'peer.wake', { name: failure.peer, dryRun: true })
-    session.warn([`${failure.peer} would be woken; the checks that need it awake were not made`])
-    return 0
-  }
-}
+const runOne = (session: Session, command: Command): Promise<number> =>
+  carryOut(session, command).catch((error: unknown) => unlessAsleep(session, error))
 
 async function carryOut(session: Session, command: Command): Promise<number> {
   if ('run' in command) return command.run(session)

@@ -212,7 +212,7 @@ const vmsOn = async (session: Session, peer: string): Promise<VmView[]> =>
  */
 async function forecastMoves(session: Session, peer: string, to: string | undefined): Promise<number> {
   const here = await vmsOn(session, peer)
-  let count = here.length
+  const leaving = new Set(here.map(({ name }) => name))
   const ask = async (vm: string, name: string): Promise<void> => {
     const { spec } = await session.get('vm.show', { name: vm })
     const along = spec.placement?.together && here.map(({ id }) => id)
@@ -231,10 +231,11 @@ async function forecastMoves(session: Session, peer: string, to: string | undefi
   for (const { id, name } of here)
     await unlessOlder(ask(id, name)).catch((error: unknown) => {
       session.note(`${name} would stay: ${envelopeOf(error, '').message}`)
-      count--
+      leaving.delete(name)
     })
-  session.note(`${many(count, 'VM')} would be moved to ${to ?? 'other peers of its site'}`)
-  return count === here.length ? 0 : PARTIAL
+  const named = leaving.size === 0 ? '' : `: ${[...leaving].join(' ')}`
+  session.note(`${many(leaving.size, 'VM')} would be moved to ${to ?? 'other peers of its site'}${named}`)
+  return leaving.size === here.length ? 0 : PARTIAL
 }
 
 /**

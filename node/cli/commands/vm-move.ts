@@ -13,6 +13,7 @@ import { runEach } from '../several.ts'
 import { forecast, startMove } from '../move-start.ts'
 import { parseHours } from '../../../protocols/rate/schedule.ts'
 import { durationOf, type Session } from '../session.ts'
+import { unlessAsleep } from '../sleeping-hosts.ts'
 import { DETACH, JOB_TIMEOUT } from './job.ts'
 import { VM } from './arguments.ts'
 import { tellChoice } from '../output/choice-text.ts'
@@ -114,7 +115,7 @@ async function several(session: Session): Promise<number> {
   return runEach(
     session,
     { ...VM, several: 'in turn' },
-    move,
+    (each) => move(each).catch((error: unknown) => unlessAsleep(each, error)),
     steps.map(({ typed }) => typed),
   )
 }
