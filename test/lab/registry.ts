@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { until } from '../e2e/support.ts'
+import { online } from '../guest/online.ts'
 
 export const LOGIN = { user: 'till', password: 'pass: wörd' }
 
@@ -45,7 +46,9 @@ export async function openRegistry(
   )
   // The package would start a service.
   if (!existsSync(PROGRAM))
-    await run('sh', ['-ec', 'apt-get -qq download docker-registry; dpkg -x *.deb .'], { cwd: folder })
+    await run(...online('sh', ['-ec', 'apt-get -qq download docker-registry; dpkg -x *.deb .']), {
+      cwd: folder,
+    })
   const program = existsSync(PROGRAM) ? PROGRAM : join(folder, PROGRAM)
   const child = spawn('setpriv', ['--pdeathsig', 'KILL', ...prefix, program, 'serve', config], {
     stdio: ['ignore', 'ignore', 'pipe'],
