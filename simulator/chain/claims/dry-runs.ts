@@ -4,14 +4,16 @@ import { aspectsOf } from '../aspects.ts'
 import type { Chain } from '../chain.ts'
 import { isDrill } from '../checkers/changes.ts'
 import { ON_A_VM, ON_THE_MESH } from '../commands.ts'
-import { officeOf, takes } from '../operator.ts'
+import { officeOf, takes, until } from '../operator.ts'
 import { lineOf } from '../script.ts'
+import type { Shops } from '../shops.ts'
 import { drawTill } from '../traits.ts'
 
 const TRIES = 12
 const DRAWS_MAX = 200
 /** The time after a command in which its effects reach every peer, so that they do not disturb the next dry run. */
 const SETTLE_MS = 3_000
+const MOVE_MS = 30_000
 
 export async function tryDryRuns(chain: Chain): Promise<void> {
   const { shops, terminals } = chain
@@ -27,14 +29,25 @@ export async function tryDryRuns(chain: Chain): Promise<void> {
     if (typeof line !== 'string' || line.includes('--dry-run') || !takes(lineOf(line).words, '--dry-run'))
       continue
     tries++
+    await until(chain, MOVE_MS, () => !isMoving(shops))
     await compare(chain, line)
     await terminals.sleep(SETTLE_MS)
   }
 }
 
+const isMoving = (shops: Shops): boolean =>
+  shops
+    .up()
+    .some(({ node }) =>
+      node?.context.jobs.list().some(({ kind, state }) => kind === 'move' && state === 'running'),
+    )
+
 async function compare({ orders, shops, told }: Chain, line: string): Promise<void> {
   const before = shops.vms()
+  const wasMoving = isMoving(shops)
   const dry = await told.by(line.replace(/( <<< |$)/, ' --dry-run$1'))
+  // A move, which a policy may begin at any time, changes what a command meets.
+  if (wasMoving || isMoving(shops)) return
   const real = await told.by(line)
   const order = orders.all.at(-1)
   // A command that has begun its work and then failed has met something that no dry run can know.
