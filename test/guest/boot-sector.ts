@@ -303,8 +303,12 @@ export const bootSector = (busy?: Busy, obeys = false, ownsTicks = false, stepTi
 export const SECOND_LBA = 1
 /** The balloon's code stays in this segment, at the offsets at which the BIOS has loaded it. */
 const RESIDENT = 0x200
-/** The balloon's queue of statistics: its descriptors, and 2 KiB and 4 KiB later the rings of the driver and the device. */
-const QUEUE = 0x2000
+/**
+ * The segment of the balloon's queue of statistics: its descriptors, then the driver's ring, and on the next page the device's.
+ * The queue has 128 or 1,024 descriptors, depending on the version of QEMU.
+ */
+const QUEUE = 0x8000
+const STATISTIC = 0xa000
 
 /**
  * Gives the tiny guest a sign of life. It sets up the balloon at PCI address 00:07, if there is one, and then starts the sector
@@ -314,7 +318,8 @@ const QUEUE = 0x2000
 export const balloonSector = (): Uint8Array => assemble([
   [0xfa, 0x31, 0xc0, 0x8e, 0xd8, 0x8e, 0xc0],       // cli; xor ax, ax; mov ds, ax; mov es, ax
   [0x8e, 0xd0, 0xbc, ...word(ORIGIN), 0xfc, 0x52],  // mov ss, ax; mov sp, ORIGIN; cld; push dx
-  [0xbf, ...word(QUEUE), 0xb9, ...word(0x1000), 0xf3, 0xab], // mov di, QUEUE; mov cx, 0x1000; rep stosw
+  [0x68, ...word(QUEUE), 0x07, 0x31, 0xff],         // push QUEUE; pop es; xor di, di
+  [0xb9, ...word(STATISTIC / 2 + 8), 0xf3, 0xab],   // mov cx, the words of the queue and the statistic; rep stosw
   [0x66, 0xb8, ...dword(0x8000_3800)],              // mov eax, the ids of device 00:07
   [0xba, ...word(0xcf8), 0x66, 0xef, 0xb2, 0xfc, 0x66, 0xed], // mov dx, 0xcf8; out dx, eax; mov dl, 0xfc; in eax, dx
   [0x66, 0x3d, ...dword(0x1002_1af4), 0x75, short('move')], // cmp eax, a virtio balloon; jne move
@@ -325,28 +330,32 @@ export const balloonSector = (): Uint8Array => assemble([
   [0xb2, 0xf8, 0x66, 0xef, 0xb2, 0xfc, 0xb0, 7, 0xee], // mov dl, 0xf8; out dx, eax; mov dl, 0xfc; out dx, ports, memory and DMA
   [0x8d, 0x57, 16, 0x89, 0x16, address('notify')],  // lea dx, [bx + 16]; mov [notify], dx
   [0x8d, 0x57, 18, 0xb0, 3, 0xee],                  // status: acknowledge, driver
-  [0x66, 0xb8, ...dword(2)],                        // mov eax, 2: the feature of statistics, their queue, and its page
+  [0x66, 0xb8, ...dword(2)],                        // mov eax, 2: the feature of statistics, and their queue
   [0x8d, 0x57, 4, 0x66, 0xef],                      // features
-  [0x8d, 0x57, 14, 0xef, 0x8d, 0x57, 8, 0x66, 0xef], // select the queue; its page
-  [0xc7, 0x06, ...word(QUEUE), ...word(QUEUE + 0x1800)], // the first descriptor's address
-  [0xc6, 0x06, ...word(QUEUE + 8), 10],             // and its length: one statistic
-  [0xc6, 0x06, ...word(QUEUE + 0x800), 1],          // no interrupts
+  [0x8d, 0x57, 14, 0xef],                           // select the queue
+  [0xb0, QUEUE >> 8, 0x8d, 0x57, 8, 0x66, 0xef],    // its page
+  [0x8d, 0x57, 12, 0xed, 0xc1, 0xe0, 4],            // its size; shl ax, 4
+  [0x89, 0xc7, 0xa3, address('given')],             // mov di, ax; mov [given], ax
+  [0x05, ...word(0x1000), 0x25, ...word(0xf000), 0xa3, address('used')], // mov [used], the next page
+  [0x26, 0x66, 0xc7, 0x06, ...word(0), ...dword(QUEUE * 16 + STATISTIC)], // the first descriptor's address
+  [0x26, 0xc6, 0x06, ...word(8), 10],               // and its length: one statistic
+  [0x26, 0xc6, 0x05, 1],                            // no interrupts
   [0x8d, 0x57, 18, 0xb0, 7, 0xee],                  // status: ready
   [0x66, 0xc7, 0x06, ...word(0x1c * 4), address('tick'), ...word(RESIDENT)], // mov dword [vector 0x1c], RESIDENT:tick
-  [label('move'), 0xbe, ...word(ORIGIN)],           // mov si, ORIGIN
+  [label('move'), 0x1e, 0x07, 0xbe, ...word(ORIGIN)], // push ds; pop es; mov si, ORIGIN
   [0xbf, ...word(RESIDENT * 16 + ORIGIN), 0xb9, ...word(256), 0xf3, 0xa5], // mov di, the copy; mov cx, 256; rep movsw
   [0xea, address('load'), ...word(RESIDENT)],       // jmp RESIDENT:load
   [label('load'), 0x5a, 0x0e, 0x1f, 0xfb],          // pop dx; push cs; pop ds; sti
   [0xb4, 0x42, 0xbe, address('packet'), 0xcd, 0x13], // mov ah, 0x42; mov si, packet; int 0x13
   [0xea, ...word(ORIGIN), 0, 0],                    // jmp 0:ORIGIN
 
-  [label('tick'), 0x50, 0x52, 0x1e, 0x31, 0xc0, 0x8e, 0xd8], // push ax; push dx; push ds; xor ax, ax; mov ds, ax
-  [0xa1, ...word(QUEUE + 0x1002)],                  // mov ax, the count of buffers that the device has used
-  [0x3b, 0x06, ...word(QUEUE + 0x802), 0x75, short('ticked')], // cmp ax, the count of those that it has got; jne ticked
-  [0xff, 0x06, ...word(QUEUE + 0x802)],             // inc that count
+  [label('tick'), 0x60, 0x1e, 0x68, ...word(QUEUE), 0x1f], // pusha; push ds; push QUEUE; pop ds
+  [0x2e, 0x8b, 0x1e, address('used'), 0x8b, 0x47, 2], // mov ax, the count of buffers that the device has used
+  [0x2e, 0x8b, 0x1e, address('given'), 0x3b, 0x47, 2], // cmp ax, the count of those that it has got
+  [0x75, short('ticked'), 0xff, 0x47, 2],           // jne ticked; inc that count
   [0x2e, 0x8b, 0x16, address('notify'), 0xb8, ...word(2), 0xef], // mov dx, cs:[notify]; mov ax, 2; out dx, ax
-  [label('ticked'), 0x1f, 0x5a, 0x58, 0xcf],        // pop ds; pop dx; pop ax; iret
-  [label('notify'), 0, 0],
+  [label('ticked'), 0x1f, 0x61, 0xcf],              // pop ds; popa; iret
+  [label('notify'), 0, 0, label('given'), 0, 0, label('used'), 0, 0],
   [label('packet'), ...word(16), ...word(1), ...word(ORIGIN), ...word(0), ...dword(SECOND_LBA), ...dword(0)],
 ].flat())
 
