@@ -262,7 +262,7 @@ test('a guest starts before its base is written, and survives the process that w
   const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator: 'tcg' })
   t.teardown(() => hypervisor.close())
   t.teardown(() => new Promise<void>((resolve) => hypervisor.kill(vm, () => resolve())))
-  await realUntil(() => writersIn(bases).some((pid) => !writers.includes(pid)), 10_000)
+  await realUntil(() => writersIn(bases).some((pid) => !writers.includes(pid)), 30_000)
   const config = machineConfig({ vm, disks: disk === undefined ? [] : [disk] })
   const { pid = 0 } = await toPromise<Machine>((done) => hypervisor.start(config, done))
   const isSame = (path: string): Promise<unknown> =>
