@@ -1,5 +1,6 @@
 /** Tests that a dry run predicts its command: whether it is refused, and which VMs it changes. */
 import { isDeepStrictEqual } from 'node:util'
+import { PARTIAL } from '../../../node/cli/failures.ts'
 import { aspectsOf } from '../aspects.ts'
 import type { Chain } from '../chain.ts'
 import { isDrill } from '../checkers/changes.ts'
@@ -52,6 +53,8 @@ async function compare({ orders, shops, told }: Chain, line: string): Promise<vo
   const order = orders.all.at(-1)
   // A command that has begun its work and then failed has met something that no dry run can know.
   if (order === undefined || order.end === 'unknown') return
+  // A detached command exits before the steps that its dry run has said would fail.
+  if (line.includes('--detach') && dry.code === PARTIAL) return
   const unnamed = [...order.vms.keys()].flatMap((id) => {
     const [old, now] = [before, shops.vms()].map((vms) => vms.get(id))
     const isChanged = old !== undefined && !isDeepStrictEqual(aspectsOf(old), now && aspectsOf(now))
