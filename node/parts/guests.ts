@@ -364,8 +364,7 @@ export class Guests {
       steer: (...args) => this.#deps.handOver().steer(...args),
       readyCards: (...args) => this.#deps.handOver().ready(...args),
       protectionOf: (vm) => ({
-        ...this.#withBackups(vm, this.#pointMarksOf(vm)),
-        ...this.findings.marksOf(vm),
+        ...this.#withBackups(vm, { ...this.#pointMarksOf(vm), ...this.findings.marksOf(vm) }),
         ...this.backupTurns.marksOf(vm),
         ...deviceMark(vm, this.vms, this.#ports.drivers),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
@@ -430,7 +429,7 @@ export class Guests {
 
   /** Adds a VM's scheduled backups to its confirmed copies, unless a verification or a drill has put them in doubt. */
   #withBackups(vm: VmId, marks: VmMarks): VmMarks {
-    const doubt = this.findings.marksOf(vm).backupFault?.kind
+    const doubt = marks.backupFault?.kind
     const backups = doubt === undefined || doubt === 'backup' ? this.backupTurns.newestOf(vm) : []
     const { mesh } = this.#deps.agreement
     const copies = backups.flatMap(({ atMs, rule: { to, via } }) =>

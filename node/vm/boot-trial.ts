@@ -30,7 +30,7 @@ export const DEAD_ENDS = {
 type Sign = keyof typeof SIGNS
 export type DeadEnd = keyof typeof DEAD_ENDS
 
-/** One look at a running guest. */
+/** A `Life` holds what one look at a running guest has found. */
 export type Life = {
   /** Names the guest's present boot. It changes with each start and each reset. */
   readonly boot: string

@@ -50,9 +50,11 @@ export const SITE_WITNESS = {
 /** Returns the names of the other sites whose witness a peer is, among the sites that answer. */
 export function* findWitnessed(context: Context, { id, siteId }: FoundPeer): Routine<string[]> {
   const { state } = context.agreement.mesh
-  // Only a site with two hosts lets a witness vote, and a peer of a limited site cannot be one.
+  // A peer of a limited site cannot be a witness.
+  if (isLimited(state, siteId)) return []
+  // A site lets its witness vote only if it has two hosts, so a site with one peer is not asked.
   const sites = Object.values(state.sites).filter(
-    (site) => site.id !== siteId && peersOfSite(state, site.id).length > 1 && !isLimited(state, siteId),
+    (site) => site.id !== siteId && peersOfSite(state, site.id).length > 1,
   )
   const found = yield* parallel(sites, function* ({ name }) {
     const witnesses = yield* attempt(askHere(context, 'site.witnesses', { name }))

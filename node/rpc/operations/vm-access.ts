@@ -36,7 +36,7 @@ const codeOf = <T extends object>(table: T) =>
     .optional()
     .catch(undefined)
 
-/** One look at a running guest (node/vm/boot-trial.ts). */
+/** This answer holds what one look at a running guest has found (node/vm/boot-trial.ts). */
 export const life = z.object({
   boot: z.string().max(128).describe('changes with each start and each reset of the guest'),
   sign: codeOf(SIGNS).describe('the sign of life that the guest has just given'),
