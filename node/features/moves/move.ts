@@ -36,6 +36,7 @@ import { chooseDestination } from './move-away.ts'
 import { withCheapestWindow } from './prices.ts'
 import { checkSecretsAt } from '../vms/secrets.ts'
 import { whyBound } from '../vms/fleet-locks.ts'
+import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
@@ -61,7 +62,7 @@ export const MOVES = {
     const found = yield* atHost(context, call)
     if (assigned && assigned.host !== found.host)
       refuse({ code: 'MOVE_REFUSED', vm: found.name, why: 'another command has just moved it' })
-    const params = withWayBack(context, found, call.params)
+    const params = yield* withWayBack(context, found, call.params)
     if (isOfProgram(specOf(found))) return yield* moveWorkload(context, found, params)
     const timed = withCheapestWindow(context, params)
     const checked = yield* attempt(checkAndPermit(context, found, params))
@@ -136,7 +137,7 @@ function* forecastMove(context: Context, call: Call<Params<'vm.forecast'>>): Rou
     yield* checkWorkloadMove(context, vm, call.params)
     refuse({ code: 'UNSUPPORTED', what: 'a forecast for a driver program' })
   }
-  const params = withCheapestWindow(context, withWayBack(context, vm, call.params))
+  const params = withCheapestWindow(context, yield* withWayBack(context, vm, call.params))
   const to = yield* check(context, vm, params)
   return yield* forecastTo(context, vm, params, to)
 }
@@ -173,10 +174,12 @@ function* forecastTo(
  * Checks a move of `site evacuate` or `site return` against the VM's present site, because an operator may have moved
  * the VM since the plan was made. A VM that goes back to a site that it is absent from gets its old names and bridges.
  */
-function withWayBack<P extends Params<'vm.move'>>(context: Context, vm: SiteVm, params: P): P {
+function* withWayBack<P extends Params<'vm.move'>>(context: Context, vm: SiteVm, params: P): Routine<P> {
   const { agreement, config } = context
   const { evacuates, renames, returns } = params
   if ((evacuates ?? renames ?? returns) === undefined) return params
+  // The VM may have arrived a moment ago, before this peer's copy of the log shows its way back.
+  if (returns) yield* tryToCatchUp(context, 'mesh')
   refuseIf(agreement.mesh.lacks(WAYS_BACK) ?? agreement.site.lacks(WAYS_BACK))
   const { site } = must(findTarget(context, params.to))
   const way = wayBackTo(agreement.mesh.state, vm.id, site)
