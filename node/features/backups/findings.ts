@@ -40,13 +40,13 @@ export class BackupFindings {
   }
 
   /**
-   * Records how a job has ended for a VM, in place of what earlier jobs of its kind have found. A verification speaks
-   * only for its own repository.
+   * Records how a job has ended for a VM, in place of what earlier jobs of its kind have found. A verification or
+   * a drill speaks only for its own repository.
    * @param found The job's finding, if it has one.
    */
   record(vm: VmId, { kind, to }: Pick<BackupFinding, 'kind' | 'to'>, found?: BackupFinding): void {
     const isReplaced = (each: BackupFinding): boolean =>
-      (each.kind === 'unseen' ? 'drill' : each.kind) === kind && (kind !== 'verify' || each.to === to)
+      (each.kind === 'unseen' ? 'drill' : each.kind) === kind && (kind === 'backup' || each.to === to)
     const left = this.of(vm).filter((each) => !isReplaced(each))
     if (found === undefined && left.length === this.of(vm).length) return
     if (!this.#own.has(vm) && this.#own.size >= FINDING_VMS_MAX) return

@@ -69,6 +69,16 @@ test('a drill names its sign, and one that fails is a problem until a later one 
   t.deepEqual(mesh.context('bb-1').findings.vms(), [])
 })
 
+test('a drill that passes says nothing about the backups in another repository', async (t) => {
+  const mesh = await backedUp()
+  await mesh.type('vm backup aa/web --to /usb --plain', 'bb-1')
+  mesh.lives({}, { deadEnd: 'firmware' })
+  t.not(mesh.drill(), '')
+  mesh.lives({}, { sign: 'agent' })
+  await mesh.type(DRILL.replace('/nas', '/usb'), 'bb-1')
+  t.deepEqual(mesh.problems(), ['act failed-drill'])
+})
+
 test('a guest without a sign is a note, unless its VM has given one before', async (t) => {
   const mesh = await backedUp()
   mesh.lives({}, {})
