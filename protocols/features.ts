@@ -411,8 +411,8 @@ export const FEATURES: readonly Feature[] = [
   {
     level: SIGNS_OF_LIFE,
     name: 'signs of life',
-    gates: "field `sign` of a fleet's member",
-    until: 'a rollout goes on although the new guest gives no sign of life',
+    gates: "field `sign` of a fleet's member; `expendable` in a spec",
+    until: 'a rollout goes on although the new guest gives no sign of life; `--expendable` is refused',
   },
 ]
 

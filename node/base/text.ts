@@ -65,9 +65,12 @@ export const shownWithSites = <T extends object>(item: T): T => ({
 /** The number of names that a long list in a sentence spells out. The remaining names are only counted. */
 const NAMES_MAX = 3
 
-/** Joins names for a sentence: `a`, `a and b`, `a, b and c`, or `a, b, c and 4 more`. */
-export function listed(names: readonly string[]): string {
-  const rest = names.length - NAMES_MAX
+/**
+ * Joins names for a sentence: `a`, `a and b`, `a, b and c`, or `a, b, c and 4 more`.
+ * @param count How many there are in all, if `names` has only the first ones.
+ */
+export function listed(names: readonly string[], count = names.length): string {
+  const rest = count - NAMES_MAX
   const shown = rest > 1 ? [...names.slice(0, NAMES_MAX), `${rest} more`] : names
   return shown.length < 2 ? (shown[0] ?? '') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
 }

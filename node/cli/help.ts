@@ -71,7 +71,8 @@ const OPTION_GROUPS: Readonly<Record<string, RegExp>> = {
     /^(entrypoint|folder|isolation|runtime|setting|sidecar|unset-env|user|workdir)$/,
   'Placement and failover': /^(apart|failover|label|other-sites|policy|prefer|require|rpo|together)$/,
   'Health checks': /^health/,
-  'More options': /^(autostart|barred|expires|param|project|queue|raw-user-data|service|tag|template)$/,
+  'More options':
+    /^(autostart|barred|expendable|expires|param|project|queue|raw-user-data|service|tag|template)$/,
 }
 
 /** Returns the options of a command under their titles, with the common options first. */

@@ -103,10 +103,14 @@ function reasonFor(local: LocalVm, sources: Sources): Pick<LocalView, 'cause' | 
   return { why: (grant && whyBarred(specOf(grant))?.why) ?? '' }
 }
 
+const isExpendable = (grant: Parameters<typeof agreedSpec>[0]): boolean =>
+  (agreedSpec(grant) as { readonly expendable?: unknown }).expendable === true
+
 function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
   const marks = {
     ...(machine?.whyRoot !== undefined && { asRoot: true }),
     ...(machine?.loopbackOpen && { loopbackOpen: machine.loopbackOpen }),
+    ...(grant && isExpendable(grant) && { expendable: true }),
   }
   if (grant === undefined || !hasSpec(machine) || machine.spec === grant.spec) return marks
   const { cpus, memoryMiB } = agreedSpec(machine)

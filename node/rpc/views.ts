@@ -343,6 +343,7 @@ export const vmView = z.object({
     })
     .optional()
     .describe('its last backup, verification or drill has failed'),
+  expendable: z.boolean().optional().describe('as in its spec'),
   bootUnseen: z.boolean().optional().describe('its last drill has restored it, but has not seen it boot'),
   health: z
     .object({ state: z.enum(HEALTH_STATES), why: z.string(), restarts: z.number() })
@@ -1084,6 +1085,10 @@ export const statusView = z.object({
     .optional()
     .describe("of the mesh's group, which this peer has declined"),
   trust: z.array(z.string()).optional().describe('with limited sites: what the loss of a trusted one stops'),
+  withoutCopy: z
+    .object({ count: z.number(), vms: z.array(z.string()).describe('the first hundred, as site/name') })
+    .optional()
+    .describe('the VMs that have no copy outside their host, and are not `expendable`'),
   survival: survivalView
     .optional()
     .describe('which failures this site survives; missing if it has one host and no synchronous copy'),

@@ -43,6 +43,7 @@ export const AT_ONCE: ReadonlySet<string> = new Set([
   'autostart',
   'barred',
   'dependsOn',
+  'expendable',
   'labels',
   'placement',
   'policy',

@@ -75,6 +75,7 @@ const SPEC: Table<VmSpec> = {
   health: 'dropped',
   uuid: 'dropped',
   barred: 'dropped',
+  expendable: 'dropped',
 }
 
 const DISK: Table<SpecDisk> = {

@@ -11,6 +11,7 @@ import {
   POINTS,
   RUNTIMES,
   SAFE_DEFAULTS,
+  SIGNS_OF_LIFE,
   SITE_FAILOVER,
   SITE_RIGHTS,
   STACKS,
@@ -55,6 +56,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [OWNED_FACTS, ({ disks, removedDisks = [] }) => [...disks, ...removedDisks].some(({ ejected }) => ejected)],
   [SITE_FAILOVER, ({ failover }) => failover === 'site'],
   [SAFE_DEFAULTS, ({ protect }) => saysWhatItInherits(protect)],
+  [SIGNS_OF_LIFE, ({ expendable }) => expendable !== undefined],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

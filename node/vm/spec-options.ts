@@ -109,6 +109,13 @@ export const SPEC_OPTIONS = {
     summary: 'give it a watchdog device, and restart it when that fires',
     isSwitch: true,
   },
+  expendable: {
+    description:
+      'true: `status` does not note that it has no copy outside its host. Its protection stays as it is',
+    summary: 'accept that it has no copy outside its host, so that `status` does not name it',
+    removal: 'let `status` name it again',
+    isSwitch: true,
+  },
   barred: {
     description: 'why no host may start it, as after `vm transfer`. Only a stopped VM gets this key',
     summary: 'let nothing start it, for this reason',

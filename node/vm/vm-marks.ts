@@ -75,6 +75,7 @@ export type VmMarks = {
   /** A `LoopbackOpen`, or a code of a later release. */
   readonly loopbackOpen?: string | undefined
   readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
+  readonly expendable?: boolean | undefined
   readonly bootUnseen?: boolean | undefined
   readonly backupFault?:
     | {
@@ -109,6 +110,7 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(vm?.loopbackOpen && { loopbackOpen: vm.loopbackOpen }),
     ...(runsWith && { runsWith }),
     ...(backupFault && { backupFault: withoutUnset(backupFault) }),
+    ...(vm?.expendable && { expendable: true }),
     ...(vm?.bootUnseen && { bootUnseen: true }),
     ...(takeover && { takeover }),
     ...(health && { health }),

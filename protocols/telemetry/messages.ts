@@ -268,6 +268,8 @@ const vmMarks = {
   lacksDisks: optional(record({ hasPoint: boolean })),
   /** Whether the VM's QEMU process runs as root. */
   asRoot: optional(boolean),
+  /** Set if the VM's owner accepts that it has no copy. */
+  expendable: optional(boolean),
   /** Why the guest can reach its host's loopback: `until-restart` or `host-lacks`. */
   loopbackOpen: optional(text(32)),
   /** A device that the VM should have, but without which its guest is running. */

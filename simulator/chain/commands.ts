@@ -105,7 +105,7 @@ export const ON_A_VM: readonly Row[] = [
     (d) => `vm set ${d.name} --cpus ${d.vm.spec.cpus + 1} --memory ${d.vm.spec.memoryMiB + 128}MiB --now`,
   ],
   [1, (d) => `vm set ${d.name} --pool ${d.dice.pick(['bulk', 'default'])}`],
-  [1, (d) => `vm set ${d.name} --tag ${d.fresh('t')}`],
+  [1, (d) => `vm set ${d.name} --tag ${d.fresh('t')} --${d.vm.spec.expendable ? 'no-' : ''}expendable`],
   [3, (d) => d.vm.record.wanted === 'stopped' && `vm set ${d.name} --barred transferred`],
   [6, (d) => d.vm.spec.barred !== undefined && `vm set ${d.name} --no-barred`],
   [0.5, (d) => `vm set ${d.name} --forward ${8_080 + d.dice.below(4)}:80`],

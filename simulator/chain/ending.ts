@@ -67,9 +67,9 @@ export async function ending(chain: Chain): Promise<void> {
   await checkCaughtUp(chain)
   chain.end()
   checkStrangers(chain)
-  if (chain.findings.length > 0) await recordLists(chain)
-  else if (shops.areLimited) await OFFICE_PLOTS[(shops.world.seed / 2) % OFFICE_PLOTS.length]?.(chain)
-  else await tryClaims(chain)
+  if (chain.findings.length > 0) return recordLists(chain)
+  await tryClaims(chain)
+  if (shops.areLimited) await OFFICE_PLOTS[(shops.world.seed / 2) % OFFICE_PLOTS.length]?.(chain)
 }
 
 /**

@@ -3,6 +3,7 @@
  * row, which test/simulations/chain.test.ts checks.
  */
 import type { Random } from '../random.ts'
+import type { World } from '../world.ts'
 import { FLEET, OFFICE } from './shops.ts'
 
 type Keys = Record<string, unknown>
@@ -20,7 +21,7 @@ const BACKUPS = { to: '/nas', via: `${OFFICE}/${OFFICE}-1`, every: '1m' }
 type Trait = (terms: SpecInputs) => Keys
 
 const OF_ALL: readonly Trait[] = [
-  () => ({ cpus: 2, project: 'retail', labels: { floor: 'shop' } }),
+  () => ({ cpus: 2, expendable: true, project: 'retail', labels: { floor: 'shop' } }),
   () => ({ nics: [{ kind: 'network', network: 'shop', rateMbit: 10 }], tags: ['shop'], services: ['sales'] }),
   () => ({
     health: {
@@ -178,7 +179,16 @@ export function drawSpec(terms: SpecInputs): Keys {
 /** The settings that all revisions of the fleet share: the spec keys of its VM, and the site of its first wave. */
 export type Till = { readonly keys: Keys; readonly pilot: string }
 
-export function drawTill(dice: Random): Till {
+/**
+ * Draws what holds for a whole run: the fleet's settings, and the share of the kinds of commands that the week leaves
+ * out. Every call returns the same values, and fresh dice for the week.
+ */
+export function drawHabits(world: World): { dice: Random; share: number; till: Till } {
+  const dice = world.random('week')
+  return { dice, share: dice.pick([0, 0.4, 0.75]), till: drawTill(dice) }
+}
+
+function drawTill(dice: Random): Till {
   const traits: Keys[] = [
     { nics: [{ kind: 'network', network: 'shop' }] },
     { disks: [{ volume: 'sales', image: 'base', sizeMiB: 1 }] },

@@ -22,7 +22,7 @@ import { FAULTS, isFatal } from './faults.ts'
 import { isDrill } from './checkers/changes.ts'
 import { outgrowHost, playPlot, type Stage } from './plots.ts'
 import { FLEET, OFFICE, type Vm } from './shops.ts'
-import { drawTill, type Till } from './traits.ts'
+import { drawHabits, type Till } from './traits.ts'
 import { upgradeHosts } from './upgrades.ts'
 import { OWN_SITE_ONLY } from './orders.ts'
 
@@ -79,12 +79,11 @@ export class Week {
   #endMs = Infinity
 
   constructor(chain: Chain) {
-    const dice = chain.shops.world.random('week')
-    const share = dice.pick([0, 0.4, 0.75])
+    const { dice, share, till } = drawHabits(chain.shops.world)
     this.#chain = chain
     this.#dice = dice
     this.#repeats = chain.shops.world.random('repeats')
-    this.#till = drawTill(dice)
+    this.#till = till
     this.#omitted = new Set([...ON_A_VM, ...ON_THE_MESH].filter(() => dice.chance(share)))
   }
 

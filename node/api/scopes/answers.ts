@@ -21,6 +21,7 @@ export function status(request: Request, whole: Answer<'status'>): object {
     problems: _problems,
     rootGuests: _guests,
     survival: _survival,
+    withoutCopy: _withoutCopy,
     ...rest
   } = whole
   const own = vmsOf(request)

@@ -1,5 +1,5 @@
 /** Formats the end of `godwit status`: the mesh in one line, and any unusual details of this peer. */
-import { clean } from '../../base/text.ts'
+import { clean, listed } from '../../base/text.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 import type { StatusView } from '../../rpc/views.ts'
 import { viewOf } from '../columns/columns.ts'
@@ -28,11 +28,25 @@ export function figuresText(status: StatusView): string {
   return `${site}/${peer} sees ${figures.filter(Boolean).join(', ')}.`
 }
 
+export function withoutCopyLines({ withoutCopy }: Partial<StatusView>): string[] {
+  if (withoutCopy === undefined) return []
+  const { count, vms } = withoutCopy
+  return [
+    `${listed(vms, count)} ${count === 1 ? 'has no copy outside its host' : 'have no copy outside their hosts'}: no standby, replica or scheduled backup.`,
+    `Add one with vm protect or vm backup --every, or accept the risk: godwit vm set ${vms[0]} --expendable`,
+  ]
+}
+
 export function summaryText(status: StatusView, nowMs: number): string {
   const unusual = viewOf('status')
     .columns.filter(({ key }) => IS_UNUSUAL[key]?.(status))
     .map(({ key, text }) => `${key.replaceAll('-', ' ')}: ${text?.(status as never, nowMs)}`)
-  const lines = [figuresText(status), status.survival?.lines[0], status.trust?.[0]]
+  const lines = [
+    figuresText(status),
+    status.survival?.lines[0],
+    status.trust?.[0],
+    ...withoutCopyLines(status),
+  ]
   return [...lines, ...unusual, 'More: godwit status -o wide']
     .map((line) => (line === undefined ? '' : `${clean(line)}\n`))
     .join('')

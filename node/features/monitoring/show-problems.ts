@@ -27,6 +27,7 @@ import { findOverdueTakeovers } from './problems/overdue-takeovers.ts'
 import { type Known, problemsOf } from './problems/problems.ts'
 import { survivalOf } from './problems/survival.ts'
 import { trustLines } from './problems/trust.ts'
+import { withoutCopyOf } from './problems/without-copy.ts'
 import { addRemedyFacts } from './remedy-facts.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -41,6 +42,7 @@ export const STATUS = {
       problems: problemsOf(known),
       ...(trust.length > 0 && { trust }),
       ...(survival && { survival }),
+      ...withoutCopyOf(known.vms),
     }
   },
   *problems(context) {

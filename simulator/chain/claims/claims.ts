@@ -1,5 +1,5 @@
 /**
- * The last phase of a run with trusted shops: it notes what users are told about a calm mesh, and then makes it come
+ * The last phase of a run: it notes what users are told about a calm mesh, and then makes it come
  * true. The claim "armed" is tested earlier, by ending.ts.
  *
  *   "All is well" ──┬──▶ what VMs would lose: a host or a site is destroyed
@@ -19,6 +19,8 @@ const REPORT_MS = 15_000
 export async function tryClaims(chain: Chain): Promise<void> {
   await chain.terminals.sleep(REPORT_MS)
   await tryAllIsWell(chain)
+  // A mesh with limited shops must stay whole for the plot with which it ends.
+  if (chain.shops.areLimited) return
   if (chain.shops.world.seed % 4 === 1) return tryLosses(chain)
   await tryFiles(chain)
   await tryDryRuns(chain)

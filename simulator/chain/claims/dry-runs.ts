@@ -8,7 +8,7 @@ import { ON_A_VM, ON_THE_MESH } from '../commands.ts'
 import { officeOf, takes, until } from '../operator.ts'
 import { lineOf } from '../script.ts'
 import type { Shops } from '../shops.ts'
-import { drawTill } from '../traits.ts'
+import { drawHabits } from '../traits.ts'
 
 const TRIES = 12
 const DRAWS_MAX = 200
@@ -19,7 +19,7 @@ const MOVE_MS = 30_000
 export async function tryDryRuns(chain: Chain): Promise<void> {
   const { shops, terminals } = chain
   const dice = shops.world.random('dry runs')
-  const till = drawTill(dice)
+  const { till } = drawHabits(shops.world)
   for (let draws = 0, tries = 0; draws < DRAWS_MAX && tries < TRIES; draws++) {
     const vms = [...shops.vms().values()].filter(({ spec }) => !isDrill(spec))
     if (vms.length === 0) return
