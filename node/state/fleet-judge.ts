@@ -8,7 +8,7 @@
  *   all sites of the only wave are known to be away, or none exists        promote: waiting protects no other site
  *   fewer than 90 % of the wave's available sites have passed              wait; in the first wave also for all that have begun
  *   fewer than half of all opened sites have passed                        wait; in the last wave one is enough
- *   in the first wave, no site that has passed has seen its guest boot     ask: an operator has to promote
+ *   in the first wave, no site that has passed has seen its guest boot     ask an operator, unless the revision only adds sites
  *   otherwise                                                              promote
  *
  * A site that is cut off, held, stopped or blocked is unavailable. Such a site counts neither as failed nor as passed.
@@ -43,6 +43,8 @@ export type Rollout = {
   readonly pausedBy: 'operator' | 'silence' | undefined
   /** The number of silent sites despite which an operator has resumed the rollout. */
   readonly acceptedSilent: number
+  /** Whether the revision only gives the fleet to sites that lack it, and so restarts no guest. */
+  readonly onlyAdds?: boolean
 }
 
 export type Verdict = {
@@ -99,7 +101,8 @@ export function judge(rollout: Rollout, sites: readonly JudgedSite[]): Verdict {
     return verdict('wait', busy)
   const passed = having(opened, 'passed')
   if (passed.length >= Math.max(1, wave === waves ? 0 : existing / 2)) {
-    const isUnseen = wave === 1 && passed.every(({ report }) => report?.code === 'boot-unseen')
+    const isUnseen =
+      wave === 1 && !rollout.onlyAdds && passed.every(({ report }) => report?.code === 'boot-unseen')
     return isUnseen ? verdict('ask', passed) : verdict('promote')
   }
   const late = having(opened, 'pending', 'begun')

@@ -100,7 +100,8 @@ export const member = record({
   renewed: since(OWNED_FACTS, optional(text(26, 0))),
   /**
    * Set by an update that restarts the guest. `expected`: the old guest gave a sign of life, so the new one has to.
-   * `unknown`: the old guest gave none. `unseen`: neither did the new one, so the site cannot tell whether it works.
+   * `unknown`: the old guest gave none. `unseen`: neither did the new one, or the VM is new, so the site cannot tell
+   * whether it works.
    */
   sign: since(SIGNS_OF_LIFE, optional(oneOf('expected', 'unknown', 'unseen'))),
 })

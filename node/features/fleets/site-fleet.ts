@@ -10,7 +10,13 @@ import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { SOURCES_MAX } from '../../../protocols/limits.ts'
 import { refuseIf } from '../../../protocols/outcome.ts'
 import { type Routine, sleep } from '../../base/routine.ts'
-import { fleetNamed, type ListedRevision, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
+import {
+  fleetNamed,
+  type ListedRevision,
+  type MeshFleet,
+  newestNumber,
+  stableOf,
+} from '../../state/mesh-fleets.ts'
 import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
@@ -167,6 +173,7 @@ function factsOf(
     newId: () => newUlid(own.context.observation.time().nowMs, ports.dice),
     isConfirmed: isConfirmed(own),
     isPaused: isPaused(listed, head),
+    stable: (listed && stableOf(listed)?.number) ?? 0,
     keepsTrials: own.context.agreement.site.level >= TRANSITIONS,
     loads: own.trials.loads,
     hasImages: (host) => own.fetched.has(holding(host, target?.images ?? [])),

@@ -60,11 +60,15 @@ export function survey(context: Context, fleet: MeshFleet): Survey {
   if (revision === undefined || candidate === undefined) return { sites, isComplete: revision !== undefined }
   const { acceptedSilent = 0, isPaused, wave } = fleet
   const pausedBy = isPaused ? (candidate.stoppedBy ? 'silence' : 'operator') : undefined
+  const stable = stableOf(fleet)
+  const older = stable && revisionsOf(context).peek(stable)?.sites
+  const isNew = ({ name }: SurveyedSite): boolean => older !== undefined && !Object.hasOwn(older, name)
+  const onlyAdds = candidate.number === 1 || sites.filter((site) => site.wave).every(isNew)
   return {
     sites,
     isComplete: true,
     verdict: judge(
-      { ...candidate, acceptedSilent, wave, pausedBy, maxFailed: revision.maxFailed ?? '0' },
+      { ...candidate, acceptedSilent, onlyAdds, wave, pausedBy, maxFailed: revision.maxFailed ?? '0' },
       sites,
     ),
   }

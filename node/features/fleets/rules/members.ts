@@ -99,19 +99,18 @@ export function settled(member: Member, phase: Member['phase']): Entry {
   return { member: { ...rest, phase } }
 }
 
-function withoutSign(member: Member): Member {
+export function withoutSign(member: Member): Member {
   const { sign: _, ...rest } = member
   return rest
 }
 
 /** Ends the trial of a VM that has not failed. `isSeen` says whether its guest has given a sign of life. */
-export const passed = (member: Member, isSeen: boolean): Entry => ({
-  member: {
-    ...withoutSign(member),
-    phase: 'done',
-    ...(!isSeen && member.sign !== undefined && member.phase === 'baking' && { sign: 'unseen' }),
-  },
-})
+export function passed(member: Member, isSeen: boolean): Entry {
+  // A new VM has no way back.
+  const hasNewGuest = member.sign !== undefined || member.before === undefined
+  const isUnseen = !isSeen && hasNewGuest && member.phase === 'baking'
+  return { member: { ...withoutSign(member), phase: 'done', ...(isUnseen && { sign: 'unseen' }) } }
+}
 
 export const unchanged = ({ askedMs = 0, id, renewal, spec, wanted }: SiteVm): VmChange => ({
   id,
@@ -166,7 +165,7 @@ export function adopted(target: Target, index: number, vm: SiteVm): Entry {
 /** Gives a fleet's VM the number and the checks of a revision that produces the same VM, without changing the VM. */
 export const relabelled = (member: Member, target: Target): Entry => ({
   member: {
-    ...(member.phase === 'done' ? withoutSign(member) : member),
+    ...member,
     has: editionOf(target, baseOf(member)),
     phase: member.phase === 'stuck' ? 'checking' : member.phase,
   },
@@ -236,7 +235,7 @@ export function updated(
   const sign = isExpected ? 'expected' : 'unknown'
   return ok({
     member: {
-      ...(member.phase === 'done' ? withoutSign(member) : member),
+      ...member,
       phase: 'checking',
       has: editionOf(target, base),
       before,

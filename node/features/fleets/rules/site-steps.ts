@@ -35,6 +35,7 @@ import {
   targetOf,
   unchanged,
   updated,
+  withoutSign,
 } from './members.ts'
 import { recordNamed } from '../../../state/volumes.ts'
 import { afterReplacement } from './compare-disks.ts'
@@ -79,6 +80,8 @@ export type Facts = {
   /** Whether the mesh's leader has just confirmed that this site may begin its target revision. */
   readonly isConfirmed: boolean
   readonly isPaused: boolean
+  /** The number of the fleet's stable revision, or 0. */
+  readonly stable: number
   /** Whether the feature level of the site's log allows storing how long checks have failed. */
   readonly keepsTrials: boolean
   readonly loads: readonly number[]
@@ -245,7 +248,7 @@ const hasFailed = ({ failed, target }: Head, { digest, revision }: Target): bool
   failed?.digest === digest && (failed.revision === revision || target?.isProven === true)
 
 function progressOf(scene: Scene, target: Target | undefined): Progress {
-  const { all, fleet } = scene
+  const { all, facts, fleet } = scene
   const { head } = fleet
   if (head.isHeld) return { state: 'held' }
   if (head.target?.isPruned === true) return pruning(scene, target)
@@ -270,6 +273,13 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
   }
   const { failed, ...retried } = head
   if (failed?.digest === target.digest) return { state: 'updating', step: commit({ head: retried }) }
+  // The doubt about a guest lasts through later revisions that restart nothing, until one of them is stable.
+  const accepted = all.find(
+    ({ member }) =>
+      member.phase === 'done' && member.sign === 'unseen' && member.has.revision <= facts.stable,
+  )
+  if (accepted !== undefined)
+    return { state: 'updating', step: commit({ member: withoutSign(accepted.member) }) }
   const isBehind = (each: Placed): boolean =>
     each.member.has.digest !== target.digest ||
     changesOf(each).some(({ key }) => isUnder(target.locked, key) && !isLasting(key))

@@ -29,7 +29,7 @@ class Tills extends TypedMesh {
     this.run(30_000)
   }
 
-  apply(memory: number, behaviour: Behaviour, code = 0, more = {}): Promise<string> {
+  apply(memory: number, behaviour: Behaviour, code = 0, more = {}, top = {}): Promise<string> {
     this.#behaviours.set(memory, behaviour)
     const vm = { memory, disks: [{ image: 'base' }], ...more }
     const fleet = {
@@ -37,6 +37,7 @@ class Tills extends TypedMesh {
       sites: ['aa', 'bb', 'cc'],
       vm,
       update: { waves: [1, '100%'], deadline: '2m' },
+      ...top,
     }
     return this.type('apply -f - --wait --yes --timeout 9m', 'aa-1', code, JSON.stringify(fleet))
   }
@@ -99,4 +100,32 @@ test('without any sign, a dead disk goes back within a minute, and another updat
   await mesh.type('fleet status till --wait')
   t.deepEqual(mesh.memories(), [66, 66, 66])
   t.deepEqual(mesh.problems(), [])
+})
+
+test('a revision that restarts nothing does not carry an unconfirmed one past the first site', async (t) => {
+  const mesh = new Tills()
+  await mesh.apply(64, SILENT)
+  await mesh.apply(66, SILENT, 1)
+  t.regex(await mesh.apply(66, SILENT, 1, { protect: { every: '1d' } }), /cannot tell whether they work/)
+  t.deepEqual(mesh.memories(), [66, 64, 64])
+})
+
+test('a new VM without a sign proves no revision', async (t) => {
+  const grown = new Tills()
+  await grown.apply(64, SILENT)
+  await grown.apply(64, SILENT, 0, {}, { count: 2 })
+  await grown.apply(66, SILENT, 1, {}, { count: 3 })
+  t.deepEqual(grown.memories(), [66, 66, 66, 64, 64, 64, 64])
+
+  const widened = new Tills()
+  await widened.apply(64, ALIVE, 0, {}, { sites: ['bb', 'cc'] })
+  t.regex(await widened.apply(66, SILENT, 1), /its guests at aa give no sign/)
+  t.deepEqual(widened.memories(), [66, 64, 64])
+})
+
+test('a revision that only adds sites goes on without a sign', async (t) => {
+  const mesh = new Tills()
+  await mesh.apply(64, SILENT, 0, {}, { sites: ['cc'] })
+  await mesh.apply(64, SILENT)
+  t.deepEqual(mesh.memories(), [64, 64, 64])
 })
