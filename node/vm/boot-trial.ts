@@ -22,7 +22,7 @@ export const SIGNS = {
 /** The places from which a guest does not get on by itself. */
 export const DEAD_ENDS = {
   firmware: 'its firmware finds nothing to boot',
-  'boot-loader': 'its boot loader has stopped at its rescue prompt',
+  'boot-loader': 'its boot loader has stopped at its prompt',
   initramfs: 'it has stopped at the prompt of its initramfs',
   panic: 'its kernel has panicked',
 } as const

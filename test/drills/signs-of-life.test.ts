@@ -63,6 +63,15 @@ test('a disk that the firmware cannot boot fails within a minute, also in a dril
   await run('vm delete bios uefi --force --yes')
 })
 
+test('a disk with a partition table and no boot loader fails within a minute', async (t) => {
+  writeFileSync(file('table.raw'), Buffer.concat([Buffer.alloc(510), Buffer.from([0x55, 0xaa])]))
+  truncateSync(file('table.raw'), 16 * 1024 ** 2)
+  await run(`image import table ${file('table.raw')} --format raw`)
+  await run('vm create table --image table --memory 128MiB --firmware bios --host quay')
+  t.regex((await type('wait table --for booted --timeout 1m')).err, /its firmware finds nothing to boot/)
+  await run('vm delete table --force --yes')
+})
+
 test('the small Linux and a container need no setting', async (t) => {
   await run(`image import small ${await smallImage()} --format raw`)
   await run('vm create small --image small --memory 128MiB --host quay')

@@ -20,12 +20,14 @@ const POLL_MS = 200
 const BALLOON = '/machine/peripheral/balloon'
 const TAIL_BYTES = 2_048
 /** The text screen of the BIOS: 25 rows of 80 cells, with a character and a colour in each. */
-const SCREEN = 'xp /2000xh 0xb8000'
+const SCREEN = { at: 0xb8000, bytes: 4_000 }
+/** The code of the boot sector, where the BIOS has loaded it. */
+const BOOT_CODE = { at: 0x7c00, bytes: 440 }
 
 /** The words with which the serial log or the screen ends at each dead end. */
 const LAST_WORDS: readonly (readonly [DeadEnd, RegExp])[] = [
   ['firmware', /(No bootable device\.|Shell>|Press any key to enter the Boot Manager Menu\.)$/],
-  ['boot-loader', /grub rescue>$/],
+  ['boot-loader', /grub( rescue)?>$/],
   ['initramfs', /\(initramfs\)(\s*\[ *\d+\.\d+\].*)*$/],
   ['panic', /---\[ end Kernel panic .*$/],
 ]
@@ -45,7 +47,14 @@ export async function lookAtGuest(guest: Guest): Promise<Life> {
   const bootMs = Math.max(Date.parse(record.startedAt), process.resetAtMs)
   const deadEnd = deadEndIn(await tailSince(folder.serialLog, bootMs))
   if (deadEnd !== undefined) return { boot, deadEnd }
-  return hasBalloon ? { boot, sign: 'balloon' } : { boot, deadEnd: deadEndIn(await screenText(qmp)) }
+  return hasBalloon ? { boot, sign: 'balloon' } : { boot, deadEnd: await deadEndOnScreen(qmp) }
+}
+
+async function deadEndOnScreen(qmp: Qmp): Promise<DeadEnd | undefined> {
+  const text = String.fromCodePoint(...(await readMemory(qmp, SCREEN)).filter((_, at) => at % 2 === 0))
+  if (!text.trimEnd().endsWith('Booting from Hard Disk...')) return deadEndIn(text)
+  // The BIOS jumps into any sector with a partition table, such as that of a disk for UEFI, and hangs if it has no code.
+  return (await readMemory(qmp, BOOT_CODE)).every((byte) => byte === 0) ? 'firmware' : undefined
 }
 
 export function deadEndIn(text: string): DeadEnd | undefined {
@@ -94,9 +103,8 @@ async function tailSince(path: string, bootMs: number): Promise<string> {
   return mtimeMs > bootMs ? readTail(path, TAIL_BYTES) : ''
 }
 
-/** Returns the text of the screen. A guest in a graphics mode, or without such a screen, yields other bytes or none. */
-async function screenText(qmp: Qmp): Promise<string> {
-  const dump = String(await qmp.execute('human-monitor-command', { 'command-line': SCREEN }))
-  const characters = [...dump.matchAll(/ 0x..(..)/g)].map(([, code]) => code)
-  return Buffer.from(characters.join(''), 'hex').toString('latin1')
+/** Returns bytes of the guest's memory. The screen of a guest in a graphics mode yields other bytes than text, or none. */
+async function readMemory(qmp: Qmp, { at, bytes }: typeof SCREEN): Promise<Buffer> {
+  const dump = String(await qmp.execute('human-monitor-command', { 'command-line': `xp /${bytes}xb ${at}` }))
+  return Buffer.from([...dump.matchAll(/ 0x(..)/g)].map(([, byte]) => byte).join(''), 'hex')
 }
