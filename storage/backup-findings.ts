@@ -6,9 +6,9 @@ import { clipped, known, list, type Of, record } from '../protocols/shape.ts'
 import { key } from './keyspace.ts'
 import type { Op, Store } from './store.ts'
 
-/** `to` is the repository. */
+/** `to` is the repository, or for a `replica` the site at which `site recover --drill` has started it. */
 const finding = record({
-  kind: known('backup', 'verify', 'drill', 'unseen'),
+  kind: known('backup', 'verify', 'drill', 'unseen', 'replica'),
   to: clipped(4_096),
   why: clipped(500),
 })

@@ -377,7 +377,7 @@ export function ownDigest(
     versions,
     peers: peers.length,
     peersAlive: peers.filter(isAlive).length,
-    ...(peers.some((id) => sampleOf(id)?.alerts === true) && { alerts: true }),
+    ...(peers.some((id) => isAlive(id) && sampleOf(id)?.alerts === true) && { alerts: true }),
     ...totals,
     ...(recommended && { recommended }),
     ...(agreement.site.state.fleets && { fleets: fleetReports(agreement.site.state) }),

@@ -364,7 +364,7 @@ export class Guests {
       steer: (...args) => this.#deps.handOver().steer(...args),
       readyCards: (...args) => this.#deps.handOver().ready(...args),
       protectionOf: (vm) => ({
-        ...this.#withBackups(vm, { ...this.#pointMarksOf(vm), ...this.findings.marksOf(vm) }),
+        ...this.#withFindings(vm, this.#pointMarksOf(vm)),
         ...this.backupTurns.marksOf(vm),
         ...deviceMark(vm, this.vms, this.#ports.drivers),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
@@ -427,18 +427,26 @@ export class Guests {
     return incomplete === undefined ? this.points.marksOf(vm) : { incomplete }
   }
 
-  /** Adds a VM's scheduled backups to its confirmed copies, unless a verification or a drill has put them in doubt. */
-  #withBackups(vm: VmId, marks: VmMarks): VmMarks {
-    const doubt = marks.backupFault?.kind
-    const backups = doubt === undefined || doubt === 'backup' ? this.backupTurns.newestOf(vm) : []
+  /** Adds a VM's findings to its marks, and its scheduled backups to its copies, unless a finding speaks against them. */
+  #withFindings(vm: VmId, { copies: replicas = [], ...marks }: VmMarks): VmMarks {
     const { mesh } = this.#deps.agreement
-    const copies = backups.flatMap(({ atMs, rule: { to, via } }) =>
-      peersNamed(mesh.state, via, this.#identity.site).map(
-        (holder) =>
-          ({ kind: 'backup', holder, atMs, ...(!to.startsWith('/') && { isRemote: true }) }) as const,
-      ),
-    )
-    return copies.length === 0 ? marks : { ...marks, copies: [...(marks.copies ?? []), ...copies] }
+    const backups = this.backupTurns
+      .newestOf(vm)
+      .filter(({ rule }) => !this.findings.doubts(vm, rule.to))
+      .flatMap(({ rule: { to, via }, ...newest }) =>
+        peersNamed(mesh.state, via, this.#identity.site).map(
+          (holder) =>
+            ({ kind: 'backup', holder, ...newest, ...(!to.startsWith('/') && { isRemote: true }) }) as const,
+        ),
+      )
+    // No drill could disprove the fault of replicas that have ended.
+    const { replicaFault, ...found } = this.findings.marksOf(vm)
+    return {
+      ...marks,
+      ...found,
+      ...(replicas.length > 0 && { replicaFault }),
+      copies: [...replicas, ...backups],
+    }
   }
 
   /**

@@ -322,6 +322,7 @@ export const vmView = z.object({
         atMs: z.number(),
         isCurrent: z.boolean().optional(),
         isRemote: z.boolean().optional(),
+        isUnconfirmed: z.boolean().optional(),
       }),
     )
     .optional()
@@ -343,6 +344,10 @@ export const vmView = z.object({
     })
     .optional()
     .describe('its last backup, verification or drill has failed'),
+  replicaFault: z
+    .object({ why: z.string(), to: z.string() })
+    .optional()
+    .describe('its replica has failed the last drill of a recovery at the site `to`'),
   expendable: z.boolean().optional().describe('as in its spec'),
   bootUnseen: z.boolean().optional().describe('its last drill has restored it, but has not seen it boot'),
   health: z

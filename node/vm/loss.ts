@@ -4,7 +4,7 @@
  *
  *   nothing    a standby is in sync, or a replica has the last state of a VM that is off
  *   since      what was written after the newest replica or scheduled backup, from which the VM would come back
- *   unknown    the holders of all such copies are silent, a backup's folder may or may not be there, or no report is current
+ *   unknown    the holders of all such copies are silent, a repository may or may not be there, or no report is current
  *   whole      there is no such copy
  *
  * Invariant: a copy counts only if its holder has confirmed it, is a peer of the mesh, and answers.
@@ -51,11 +51,12 @@ export function lossesOf(vm: Vm, holderOf: (peer: string) => Holder | undefined)
 
 /** Returns the loss if a VM came back from this copy, or nothing if the copy would be gone too. */
 function lossWith(
-  { atMs, holder: id, isCurrent, isRemote, kind: from }: ConfirmedCopy,
+  { atMs, holder: id, isCurrent, isRemote, isUnconfirmed, kind: from }: ConfirmedCopy,
   holder: Holder | undefined,
   isInside: (id: string, holder: Holder) => boolean,
   isStale: boolean,
 ): Loss[] {
+  if (isUnconfirmed === true) return [{ kind: 'unknown' }]
   const since: Loss = { kind: 'since', at: new Date(atMs).toISOString(), from }
   if (isRemote === true) return [since]
   // The folder of a backup may be a disk of its writer, or a share of another machine.
@@ -71,6 +72,18 @@ const byLoss = (a: Loss, b: Loss): number =>
   0
 
 type Losses = ReturnType<typeof lossesOf>
+
+/** Returns the time of the newest replica whose holder is still a peer of the mesh. */
+export function safeAtOf(
+  { copies, safeAt }: Vm,
+  holderOf: (peer: string) => Holder | undefined,
+): string | undefined {
+  if (copies === undefined) return safeAt
+  const times = copies.flatMap(({ atMs, holder, kind }) =>
+    kind === 'replica' && holderOf(holder) ? atMs : [],
+  )
+  return times.length === 0 ? undefined : new Date(Math.max(...times)).toISOString()
+}
 
 /** Returns the time of the newest replica that counts. */
 export const replicaAt = (losses: Losses | undefined): string | undefined =>

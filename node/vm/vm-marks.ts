@@ -58,6 +58,8 @@ export type ConfirmedCopy = {
   readonly isCurrent?: boolean | undefined
   /** Whether the copy is in a bucket, and so on no host. */
   readonly isRemote?: boolean | undefined
+  /** Whether the writer of a backup cannot say at present that the repository has it. */
+  readonly isUnconfirmed?: boolean | undefined
 }
 
 export type VmMarks = {
@@ -86,6 +88,8 @@ export type VmMarks = {
         readonly via?: string | undefined
       }
     | undefined
+  /** Why a replica has failed the drill of a recovery at the site `to`. */
+  readonly replicaFault?: { readonly why: string; readonly to: string } | undefined
   readonly safeAt?: string | undefined
   readonly copies?: readonly ConfirmedCopy[] | undefined
   readonly unprotected?:
@@ -110,6 +114,7 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(vm?.loopbackOpen && { loopbackOpen: vm.loopbackOpen }),
     ...(runsWith && { runsWith }),
     ...(backupFault && { backupFault: withoutUnset(backupFault) }),
+    ...(vm?.replicaFault && { replicaFault: vm.replicaFault }),
     ...(vm?.expendable && { expendable: true }),
     ...(vm?.bootUnseen && { bootUnseen: true }),
     ...(takeover && { takeover }),

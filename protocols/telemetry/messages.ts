@@ -287,10 +287,13 @@ const vmMarks = {
         atMs: counter,
         isCurrent: optional(boolean),
         isRemote: optional(boolean),
+        isUnconfirmed: optional(boolean),
       }),
       2 * REPLICA_TARGETS_MAX,
     ),
   ),
+  /** Set if a replica has failed the last drill of a recovery at the site `to`. */
+  replicaFault: optional(record({ why: clipped(UNPROTECTED_WHY_MAX), to: clipped(128) })),
   /** Set if the last drill has restored the VM, but has not seen it boot. */
   bootUnseen: optional(boolean),
   /** Set if the VM's last backup, verification or restore drill has failed. */

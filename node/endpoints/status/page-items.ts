@@ -78,6 +78,7 @@ export const vmOf = (vm: VmView, nowMs: number) => ({
   ...pick(vm, 'id', 'name', 'site', 'host', 'wanted', 'state', 'why', 'job'),
   ...sizeOf(vm),
   ...(replicaAt(vm.loss) !== undefined && { safeAt: replicaAt(vm.loss) }),
+  ...(vm.loss && { loss: vm.loss }),
   ...(vm.incomplete && { incomplete: describeIncomplete(vm.incomplete) }),
   ...(vm.health && { health: vm.health.state }),
   ...(vm.unprotected && { unprotected: vm.unprotected.kind }),

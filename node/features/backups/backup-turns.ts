@@ -40,6 +40,7 @@ type Asking = {
   nextMs: number
   heardMs: number
   failure?: Failure | undefined
+  isAnswered?: boolean
   newestMs?: number | undefined
 }
 
@@ -130,13 +131,17 @@ export class BackupTurns {
     return {}
   }
 
-  /** Returns the newest backup of a VM of this host in each repository whose writer has answered without a fault. */
-  newestOf(vm: VmId): { rule: BackupRule; atMs: number }[] {
-    return [...this.#asking.values()].flatMap(({ newestMs, wanted, whys }) =>
-      wanted.vm === vm && newestMs !== undefined && whys.backup + whys.drill === ''
-        ? { rule: wanted.rule, atMs: newestMs }
-        : [],
-    )
+  /**
+   * Returns the newest backup of a VM of this host in each repository whose last drill has not failed. It is unconfirmed
+   * while its writer has not answered, or has a fault.
+   */
+  newestOf(vm: VmId): { rule: BackupRule; atMs: number; isUnconfirmed?: boolean }[] {
+    return [...this.#asking.values()].flatMap(({ isAnswered, newestMs, wanted, whys }) => {
+      const hasNone = isAnswered && newestMs === undefined && whys.backup === ''
+      if (wanted.vm !== vm || hasNone || whys.drill !== '') return []
+      const isUnconfirmed = !isAnswered || whys.backup !== ''
+      return { rule: wanted.rule, atMs: newestMs ?? 0, ...(isUnconfirmed && { isUnconfirmed }) }
+    })
   }
 
   get isAsking(): boolean {
@@ -176,7 +181,8 @@ export class BackupTurns {
     const before = asking.whys
     asking.nextMs = nowMs + askMsOf(rule)
     asking.failure = outcome.ok ? undefined : outcome.failure
-    if (outcome.ok && !outcome.value.isPending) asking.newestMs = outcome.value.newestMs
+    if (outcome.ok && !outcome.value.isPending)
+      Object.assign(asking, { isAnswered: true, newestMs: outcome.value.newestMs })
     if (outcome.ok)
       Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs: nowMs })
     // If the peer that writes the backups has left the mesh, that is reported at once, without waiting for SILENT_MS.
@@ -291,7 +297,7 @@ export class BackupTurns {
 
   /**
    * Makes all backups to a repository due at once. Call it when an operator has given the repository new credentials or
-   * a new disk.
+   * a new disk, or has deleted backups.
    */
   retry(place: string): void {
     for (const [key, turn] of this.#turns)

@@ -56,12 +56,23 @@ export function* drill(context: Context, job: Job, backup: Backup, order: Order)
   const why = outcome.ok || isUnseen ? '' : describeFailure(outcome.failure).slice(0, 240)
   if (why !== '') events.record('drill-failed', { vm, name, place, point, why })
   else events.record(isUnseen ? 'drill-unseen' : 'drill-passed', { vm, name, place, point })
-  context.backupTurns.drilled(vm, place, why)
-  noteOutcome(context, vm, { kind: 'drill', to: place }, outcome)
-  const result = { point, atMs: Math.round(clock.wallMs()), why, hasBooted: terms.hasBooted || outcome.ok }
+  // An earlier failure is not disproved by a boot that was not seen, nor by an older backup.
+  const failure = last.ok && last.value?.why ? last.value : undefined
+  const stands =
+    failure !== undefined && why === '' && (isUnseen || (yield* isNewer(repository, failure.point, backup)))
+  const verdict = stands ? { point: failure.point, why: failure.why } : { point, why }
+  context.backupTurns.drilled(vm, place, verdict.why)
+  if (!stands) noteOutcome(context, vm, { kind: 'drill', to: place }, outcome)
+  const result = { ...verdict, atMs: Math.round(clock.wallMs()), hasBooted: terms.hasBooted || outcome.ok }
   // A failure to store the result in the repository is ignored. It only makes the next drill come early.
   yield* attempt(repository.noteDrill(vm, result))
   return { ...describePoint(backup.point), passed: must(outcome).sign }
+}
+
+/** Whether the repository still has the backup of the point `id`, and that is newer than `backup`. */
+function* isNewer(repository: ReturnType<typeof repositoryAt>, id: string, backup: Backup): Routine<boolean> {
+  const { backups } = yield* repository.list(backup.point.vm)
+  return backups.some(({ point }) => point.id === id && point.atMs > backup.point.atMs)
 }
 
 function* testBackup(

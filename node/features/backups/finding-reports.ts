@@ -19,7 +19,7 @@ const WHY_LENGTH_MAX = 300
 
 /** Records the outcome of a job for a VM's backups in the repository `to`. A cancelled job has found nothing. */
 export function noteOutcome(
-  { findings }: Context,
+  { findings }: Pick<Context, 'findings'>,
   vm: VmId,
   job: { readonly kind: Exclude<BackupFinding['kind'], 'unseen'>; readonly to: string },
   outcome: Outcome<unknown>,

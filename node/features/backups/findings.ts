@@ -16,8 +16,8 @@ import { forGossip } from '../../base/reasons.ts'
 import type { VmMarks } from '../../vm/vm-marks.ts'
 import { BACKUP_FINDINGS_MAX, FINDING_VMS_MAX } from '../../../protocols/limits.ts'
 
-/** The kinds of findings, the gravest first. `unseen` is a drill that has restored a guest without seeing it boot. */
-const KINDS: readonly BackupFinding['kind'][] = ['verify', 'backup', 'drill', 'unseen']
+/** The kinds of findings that are faults of a VM's backups, the gravest first. */
+const FAULTS = ['verify', 'drill', 'backup'] as const
 
 export class BackupFindings {
   readonly #store: Pick<Store, 'recovered' | 'write'>
@@ -45,8 +45,10 @@ export class BackupFindings {
    * @param found The job's finding, if it has one.
    */
   record(vm: VmId, { kind, to }: Pick<BackupFinding, 'kind' | 'to'>, found?: BackupFinding): void {
+    // A drill that has not seen the guest boot disproves no failure.
+    const kinds = found?.kind === 'unseen' ? ['unseen'] : kind === 'drill' ? [kind, 'unseen'] : [kind]
     const isReplaced = (each: BackupFinding): boolean =>
-      (each.kind === 'unseen' ? 'drill' : each.kind) === kind && (kind === 'backup' || each.to === to)
+      kinds.includes(each.kind) && (kind === 'backup' || each.to === to)
     const left = this.of(vm).filter((each) => !isReplaced(each))
     if (found === undefined && left.length === this.of(vm).length) return
     if (!this.#own.has(vm) && this.#own.size >= FINDING_VMS_MAX) return
@@ -89,15 +91,30 @@ export class BackupFindings {
       for (const peer of owners.keys()) if (!isHere(vm) || !isMember(peer)) this.hear(vm, peer, '', [])
   }
 
-  /** Returns the gravest finding about a VM of this host. A note is a mark of its own, which raises no alert. */
+  /** Returns the marks of a VM of this host. Of the faults of its backups, only the gravest is shown. */
   marksOf(vm: VmId): VmMarks {
-    const all = [...(this.#told.get(vm)?.values() ?? [])].flatMap(({ findings, via }) =>
+    const all = this.#about(vm)
+    const [backupFault] = FAULTS.flatMap((kind) =>
+      all
+        .filter((each) => each.kind === kind)
+        .map(({ to, via, why }) => ({ kind, ...forGossip(because('other', why)), to, via })),
+    )
+    const replica = all.find(({ kind }) => kind === 'replica')
+    return {
+      backupFault,
+      bootUnseen: backupFault === undefined && all.some(({ kind }) => kind === 'unseen'),
+      replicaFault: replica && { why: forGossip(because('other', replica.why)).why, to: replica.to },
+    }
+  }
+
+  /** Whether a verification or a drill has failed for the backups of a VM of this host in a repository. */
+  doubts(vm: VmId, place: string): boolean {
+    return this.#about(vm).some(({ kind, to }) => to === place && (kind === 'verify' || kind === 'drill'))
+  }
+
+  #about(vm: VmId): (BackupFinding & { readonly via: string })[] {
+    return [...(this.#told.get(vm)?.values() ?? [])].flatMap(({ findings, via }) =>
       findings.map((each) => ({ ...each, via })),
     )
-    const [found] = all.toSorted((a, b) => KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind))
-    if (found === undefined) return {}
-    const { kind, to, via, why } = found
-    if (kind === 'unseen') return { bootUnseen: true }
-    return { backupFault: { kind, ...forGossip(because('other', why)), to, via } }
   }
 }

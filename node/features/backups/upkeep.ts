@@ -67,6 +67,7 @@ export const BACKUP_UPKEEP = {
     return yield* startJob(context, { kind: 'backup-prune', subject: path }, function* (job) {
       if (dryRun) return { wouldDelete: deleted, left, ...doubts }
       yield* repository.forget(chosen)
+      context.backupTurns.retry(path)
       const swept = yield* repository.sweep(taskOf(job))
       const note = swept?.areVersionsKept === true && { note: KEPT_VERSIONS }
       if (swept !== undefined)

@@ -7,7 +7,13 @@
  *
  * A limited site watches only while it reaches no trusted site with targets, and never reports for another site.
  */
-import { type Condition, conditionsOf, isLost, sourceOf } from '../../observation/alerts/conditions.ts'
+import {
+  type Condition,
+  conditionsOf,
+  isLost,
+  isOfVm,
+  sourceOf,
+} from '../../observation/alerts/conditions.ts'
 import type { Duty } from '../../observation/alerts/schedule.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { peersOfSite, siteNamed } from '../../state/mesh.ts'
@@ -19,6 +25,8 @@ import { showVms, vmViewer } from '../vms/list.ts'
 import type { Context } from './context.ts'
 
 const HOUR_MS = 3_600_000
+
+const isHeard = ({ hostState }: VmView): boolean => hostState === 'alive' || hostState === 'suspect'
 
 /** Counts the starts of VMs from the events of all hosts. */
 export class VmStarts {
@@ -67,7 +75,7 @@ export function alertConditions(context: Context, starts: VmStarts): Condition[]
       site: siteName,
       peers: showPeers(context).map((peer) => ({ ...peer, clockAheadMs: aheadOf(peer.id) })),
       starts: starts.since(nowMs - HOUR_MS, (peer) => near.has(peer)),
-      vms: [...own, ...far].filter(({ hostState }) => hostState === 'alive' || hostState === 'suspect'),
+      vms: [...own, ...far].filter(isHeard),
       sites: sites.map(({ id, name }) => ({ name, ...showMetering(context, id) })),
       fleets: showFleets(context),
     },
@@ -93,7 +101,11 @@ export function alertDuties(context: Context): (condition: Condition) => Duty {
   const isSilent = (name: string): boolean =>
     peers.get(name)?.every(isLost) === true ||
     (peers.has(name) && observation.digest(siteNamed(agreement.mesh.state, name)?.id ?? '') === undefined)
+  let vms: VmView[] | undefined
+  const isUnheard = (address: string): boolean =>
+    (vms ??= showVms(context)).some((vm) => `${vm.site}/${vm.name}` === address && !isHeard(vm))
   return (condition) => {
+    if (isOfVm(condition) && isUnheard(condition.subject)) return 'unknown'
     const source = sourceOf(condition)
     const isOfFleet = condition.rule === 'fleet-site-behind'
     if (source === config.identity.siteName)

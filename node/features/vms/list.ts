@@ -23,7 +23,7 @@ import { inProject, projectOf } from '../../state/projects.ts'
 import { runOf } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { peersNamed } from '../../state/replica-targets.ts'
-import { type Holder, lossesOf, lostMsFrom } from '../../vm/loss.ts'
+import { type Holder, lossesOf, lostMsFrom, safeAtOf } from '../../vm/loss.ts'
 import type { Context } from './context.ts'
 import { hostState } from '../../observation/host-status.ts'
 import type { Cause } from '../../../protocols/causes.ts'
@@ -306,7 +306,9 @@ function withLoss(context: Context, vm: VmView): VmView {
       ? undefined
       : { site, answers: !isHostSilent(hostState(context, id)) }
   }
-  return { ...vm, loss: lossesOf(vm, holderOf) }
+  const { safeAt: _, ...rest } = vm
+  const safeAt = safeAtOf(vm, holderOf)
+  return { ...rest, ...(safeAt && { safeAt }), loss: lossesOf(vm, holderOf) }
 }
 
 /** The defaults for the fields of a VM that a digest does not contain. */

@@ -35,7 +35,16 @@ export type Facts = {
   /** The VMs of `sites` whose hosts answer. */
   readonly vms: readonly Pick<
     VmView,
-    'backupFault' | 'copy' | 'health' | 'host' | 'name' | 'site' | 'takeover' | 'unprotected' | 'wanted'
+    | 'backupFault'
+    | 'copy'
+    | 'health'
+    | 'host'
+    | 'name'
+    | 'replicaFault'
+    | 'site'
+    | 'takeover'
+    | 'unprotected'
+    | 'wanted'
   >[]
   /** This site and, if it is trusted, the sites that send no alerts themselves. */
   readonly sites?: readonly Pick<SiteView, 'budget' | 'name'>[]
@@ -62,14 +71,15 @@ const coveredOf = ({ peers, site, sites = [] }: Facts): Peer[] =>
  * Makes a rule that checks each VM. `say` gets the VM and its full name, and returns a text if the
  * condition holds.
  */
-const eachVm =
-  (say: (vm: Facts['vms'][number], name: string) => string | false | undefined) =>
-  ({ vms }: Facts): Found[] =>
+function eachVm(say: (vm: Facts['vms'][number], name: string) => string | false | undefined) {
+  const find = ({ vms }: Facts): Found[] =>
     vms.flatMap((vm) => {
       const name = `${vm.site}/${vm.name}`
       const text = say(vm, name)
       return text ? [[name, text]] : []
     })
+  return Object.assign(find, { isOfVm: true })
+}
 
 const unprotected = (kind: 'late' | 'paused', say: (vm: string) => string) =>
   eachVm(({ unprotected: how }, name) => how?.kind === kind && `${say(name)}: ${how.why}`)
@@ -144,6 +154,9 @@ const rules = {
       fault &&
       `a ${fault.kind === 'verify' ? 'verification of the backups' : fault.kind} of VM ${vm} has failed: ${fault.why}`,
   ),
+  'replica-failed': eachVm(
+    ({ replicaFault: fault }, vm) => fault && `a replica of VM ${vm} has failed its drill: ${fault.why}`,
+  ),
   'vm-unhealthy': eachVm(({ health }, vm) => isIll(health) && `VM ${vm} is unhealthy: ${health?.why}`),
   'protection-paused': unprotected('paused', (vm) => `no recovery points of VM ${vm} are made`),
   'copy-out-of-sync': copyFault('out-of-sync', (vm) => `the copy of VM ${vm} is out of sync`),
@@ -174,6 +187,9 @@ const LIMIT_OF: Readonly<Partial<Record<Rule, keyof AlertLimits>>> = {
   'site-lost': 'lostMinutes',
   'clock-off': 'clockMinutes',
 }
+
+/** Whether a condition is read from the report of a VM's host. Its subject is then that VM. */
+export const isOfVm = ({ rule }: Condition): boolean => 'isOfVm' in rules[rule]
 
 /** Returns the site whose own reports show a condition, or undefined if every site can see it. */
 export const sourceOf = ({ rule, subject }: Condition): string | undefined =>

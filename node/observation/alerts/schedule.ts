@@ -65,7 +65,7 @@ const idOf = ({ rule, subject }: Condition): string => `${rule} ${subject}`
 
 /**
  * What this peer does about a condition: it is its `reporter`, it is a `standby` for another reporter, or the condition is
- * `unknown` because its site is silent. An unknown condition stays as it was.
+ * `unknown` because its site or its VM's host is silent. An unknown condition stays as it was.
  */
 export type Duty = 'reporter' | 'standby' | 'unknown'
 

@@ -2,6 +2,7 @@
  * Renders the table of VMs, grouped by site or sorted by another column. With more than FEW VMs the sites are
  * collapsed, and show only the VMs that need attention.
  */
+import { describeLoss } from '../../../vm/loss.ts'
 import type { Look, PageData, Site, Vm } from './data.ts'
 import { html, type Markup, name } from './markup.ts'
 import { many, size, span } from './phrases.ts'
@@ -176,6 +177,14 @@ function safetyOf({ asOf }: PageData, { incomplete, safeAt, unprotected }: Vm): 
     >`
 }
 
+function lossOf({ asOf }: PageData, { loss }: Vm): Markup | '' {
+  if (loss === undefined) return ''
+  const [host, site] = [loss.host, loss.site].map((each) => describeLoss(each, Date.parse(asOf), span))
+  const text =
+    host === site ? `${host} with its host or site` : `${host} with its host, ${site} with its site`
+  return html`<br /><small class="text soft">would lose ${text}</small>`
+}
+
 const failoverOf = (mark: Vm['copy']): Markup | '' =>
   mark === undefined
     ? ''
@@ -198,7 +207,7 @@ function row(data: PageData, look: Look, vm: Vm, isMore = false): Markup {
         >
       </th>
       <td>
-        ${stateOf(data, vm)}${healthOf(vm)}${safetyOf(data, vm)}${failoverOf(vm.copy)}${failoverOf(vm.siteFailover)}
+        ${stateOf(data, vm)}${healthOf(vm)}${safetyOf(data, vm)}${lossOf(data, vm)}${failoverOf(vm.copy)}${failoverOf(vm.siteFailover)}
       </td>
       <td class="wide">${name(vm.host)}</td>
       <td class="wide soft">${many(vm.cpus, 'CPU')}, ${size(vm.memoryMiB * 1_024 ** 2)}</td>

@@ -8,14 +8,15 @@
  */
 import { ulidOfVm } from '../../../../protocols/ids.ts'
 import { CHECKS_MAX } from '../../../../protocols/limits.ts'
-import { ok } from '../../../../protocols/outcome.ts'
+import { ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { attempt, type Branch, type Routine, spawn } from '../../../base/routine.ts'
 import type { Job, JobResult } from '../../../toolkit/jobs/runner.ts'
 import { isCommand } from '../../../vm/check-text.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { cleanUpDrill, drillName } from '../../backups/drill.ts'
-import { watchDrillVm } from '../../backups/drill-watch.ts'
+import { type Booted, watchDrillVm } from '../../backups/drill-watch.ts'
+import { noteOutcome } from '../../backups/finding-reports.ts'
 import { createFrom } from '../../points/copy.ts'
 import { resolvePoint } from '../../points/point-jobs.ts'
 import type { Plan, Step } from './plan.ts'
@@ -28,7 +29,7 @@ export function* drillSite(context: Context, job: Job, plan: Plan): Routine<JobR
   for (const step of plan.steps) {
     const created = yield* attempt(createClone(context, job, step))
     if (created.ok) checking.push(yield* spawn(checkClone(context, job, report, step, created.value.id)))
-    else report.add(step.vm, created)
+    else conclude(context, job, report, step, created)
   }
   for (const branch of checking) yield* branch.join()
   yield* cleanUpDrill(context, job)
@@ -43,11 +44,19 @@ function* createClone(context: Context, job: Job, { found, vm }: Step): Routine<
   return yield* createFrom(context, job, point, clone)
 }
 
-function* checkClone(context: Context, job: Job, report: Report, { point, vm }: Step, id: string): Routine {
+function* checkClone(context: Context, job: Job, report: Report, step: Step, id: string): Routine {
+  const { point, vm } = step
   const terms = { checks: checksOf(specOf(point)), hasBooted: false }
   const watched = yield* attempt(watchDrillVm(context, job, id, { ...point, name: vm.name }, terms))
-  if (watched.ok) report.add(vm, ok(watched.value.sign), watched.value.sinceMs)
-  else report.add(vm, watched)
+  conclude(context, job, report, step, watched)
+}
+
+/** Reports a VM's outcome, and keeps a failure as a finding. A boot that was not seen neither is one nor disproves one. */
+function conclude(context: Context, job: Job, report: Report, { vm }: Step, outcome: Outcome<Booted>): void {
+  if (outcome.ok) report.add(vm, ok(outcome.value.sign), outcome.value.sinceMs)
+  else report.add(vm, outcome)
+  if (!job.signal.aborted && (outcome.ok || outcome.failure.code !== 'BOOT_NOT_SEEN'))
+    noteOutcome(context, vm.id, { kind: 'replica', to: context.config.identity.siteName }, outcome)
 }
 
 /** The health checks and the checks of backup rules that need no network. */

@@ -110,6 +110,22 @@ export const PROTECTION_ROWS = {
     'drill',
     vmsThat('has a backup that failed its drill', 'have backups that failed their drills'),
   ),
+  'failed-replica-drill': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => vm.replicaFault !== undefined && !isLost(vm)),
+    title: vmsThat('has a replica that failed its drill', 'have replicas that failed their drills'),
+    text: ([vm], known) => sentence(vm.replicaFault?.why ?? '', known),
+    next: ([{ replicaFault, site }]) => [
+      'godwit',
+      'site',
+      'recover',
+      site,
+      '--to',
+      replicaFault?.to ?? '',
+      '--drill',
+    ],
+    does: () => 'repeat the drill, once the cause is mended',
+  }),
   'taken-over': row<TakenVm>({
     level: 'watch',
     of: ({ vms }) => vms.filter(isTaken),

@@ -38,6 +38,12 @@ class Backups extends TypedMesh {
       .map(({ kind, level }) => `${level} ${kind}`)
   }
 
+  loss(): string | undefined {
+    this.run(90_000)
+    return this.value<Answer<'vm.list'>>('aa-2', 'vm.list', {}).find(({ id }) => id === this.id)?.loss?.host
+      .kind
+  }
+
   restart(name: string): void {
     this.host(name).kill()
     this.host(name).start()
@@ -129,4 +135,53 @@ test('a backup that fails is a problem until a later one succeeds, also without 
   t.deepEqual(mesh.problems(), ['act failed-backup'])
   await mesh.type('vm backup aa/web --to /nas --plain', 'bb-1')
   t.deepEqual(mesh.problems(), [])
+})
+
+test('a failed drill is not disproved by a boot that was not seen, nor by an older backup', async (t) => {
+  const mesh = await backedUp()
+  const { backups } = mesh.value<Answer<'backup.list'>>('bb-1', 'backup.list', { path: '/nas' })
+  await mesh.type('vm backup aa/web --to /nas --plain', 'bb-1')
+  mesh.lives({}, { deadEnd: 'panic' })
+  t.regex(mesh.drill(), /panicked/)
+  mesh.lives({}, {})
+  t.regex(mesh.drill(), /boot not seen/)
+  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  mesh.lives({}, { sign: 'agent' })
+  await mesh.type(`${DRILL} --point ${backups[0]?.id}`, 'bb-1')
+  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.is(mesh.drill(), '')
+  t.deepEqual(mesh.problems(), [])
+})
+
+test('the failed drill of a replica is a problem until a later one passes', async (t) => {
+  const mesh = new Backups()
+  await mesh.type('vm protect web --replica bb')
+  mesh.run(60_000)
+  mesh.lives({}, { deadEnd: 'panic' })
+  await mesh.type('site recover aa --to bb --drill', 'bb-1', 1)
+  t.deepEqual(mesh.problems(), ['act failed-replica-drill'])
+  mesh.lives({}, { sign: 'agent' })
+  await mesh.type('site recover aa --to bb --drill', 'aa-2')
+  t.deepEqual(mesh.problems(), [])
+})
+
+test('a scheduled backup counts only while its writer confirms it, and no drill speaks against it', async (t) => {
+  const mesh = new Backups()
+  await mesh.type('vm backup aa/web --to /nas --plain --every 1d', 'bb-1')
+  t.is(mesh.loss(), 'since')
+  mesh.host('bb-1').kill()
+  t.is(mesh.loss(), 'unknown')
+  mesh.restart('aa-1')
+  t.is(mesh.loss(), 'unknown')
+  mesh.host('bb-1').start()
+  t.is(mesh.loss(), 'since')
+
+  const listed = () => mesh.value<Answer<'backup.list'>>('bb-1', 'backup.list', { path: '/nas' }).backups
+  await mesh.type(`backup prune /nas aa/web --point ${listed()[0]?.id} --plain --yes`, 'bb-1')
+  t.is(mesh.loss(), 'since')
+  t.is(listed().length, 1)
+
+  mesh.lives({}, { deadEnd: 'panic' })
+  t.not(mesh.drill(), '')
+  t.is(mesh.loss(), 'whole')
 })

@@ -313,6 +313,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       backupFault: { kind: 'drill', why: 'the backup of web was started, but its guest is stopped' },
     }),
   ),
+  'failed-replica-drill': known(vmWith({ replicaFault: { why: 'its kernel has panicked', to: 'hill' } })),
   'taken-over': known(
     vmWith({
       takeover: { from: 'heron', how: 'copy', at: '2026-11-21T11:40:00Z', stateAt: '2026-11-21T11:37:58Z' },

@@ -9,10 +9,10 @@ const MINUTE = 60_000
 class Sites extends TypedMesh {
   readonly #sent: string[] = []
 
-  constructor() {
-    super(['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })))
-    for (const name of ['aa', 'bb']) {
-      const host = this.host(`${name}-1`)
+  constructor(shopPeers = 1, withTargets = ['aa-1', 'bb-1']) {
+    super(['aa', 'bb', 'cc'].map((name) => ({ name, peers: name === 'cc' ? shopPeers : 1 })))
+    for (const host of withTargets.map((name) => this.host(name))) {
+      const name = host.terms.site
       const note = ({ rule, state, subject }: Record<'rule' | 'state' | 'subject', string>): void =>
         void this.#sent.push(`${name}: ${rule} ${subject} ${state}`)
       host.alertTargets = [{ name: 'hook', send: ({ alerts }, done) => done(ok(alerts.forEach(note))) }]
@@ -24,7 +24,8 @@ class Sites extends TypedMesh {
 
   /** Lets a drill of a backup of the shop's VM pass or fail. */
   async drill(passes: boolean): Promise<void> {
-    this.host('cc-1').lifeOf = () => (passes ? { sign: 'agent' } : { deadEnd: 'firmware' })
+    for (const host of this.cluster.hostsOf('cc'))
+      host.lifeOf = () => (passes ? { sign: 'agent' } : { deadEnd: 'firmware' })
     await this.type('backup drill /nas till --plain', 'cc-1', passes ? 0 : 1)
   }
 
@@ -35,9 +36,8 @@ class Sites extends TypedMesh {
   }
 }
 
-async function withFailedDrill(prepare = ''): Promise<Sites> {
-  const mesh = new Sites()
-  await mesh.type('vm create till --image aa/base --yes', 'cc-1')
+async function withFailedDrill(prepare = '', mesh = new Sites()): Promise<Sites> {
+  await mesh.type('vm create till --image aa/base --host cc-1 --yes', 'cc-1')
   await mesh.type('vm backup till --to /nas --plain', 'cc-1')
   if (prepare !== '') await mesh.type(prepare, prepare.includes('aa') ? 'bb-1' : 'aa-1')
   await mesh.drill(false)
@@ -71,3 +71,16 @@ for (const [limited, trusted] of [
     const mesh = await withFailedDrill(`site limit ${limited} --yes`)
     t.deepEqual(mesh.sentIn(5), [`${trusted}: backup-failed cc/till firing`])
   })
+
+test("a VM's alert is not resolved when its host falls silent", async (t) => {
+  const mesh = await withFailedDrill('', new Sites(3, ['aa-1']))
+  t.deepEqual(mesh.sentIn(5), ['aa: backup-failed cc/till firing'])
+  mesh.host('cc-1').cutPower()
+  t.deepEqual(mesh.sentIn(12), ['aa: peer-lost cc/cc-1 firing'])
+})
+
+test('another site reports for a site whose only peer with targets is lost', (t) => {
+  const mesh = new Sites(3, ['aa-1', 'cc-2'])
+  mesh.host('cc-2').cutPower()
+  t.deepEqual(mesh.sentIn(12), ['aa: peer-lost cc/cc-2 firing'])
+})
