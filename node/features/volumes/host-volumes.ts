@@ -221,11 +221,12 @@ export class HostVolumes {
       // The VM's host may have written more than the standby has, so the standby is the source only while the host is
       // unreachable.
       const isSource = host === self || (record.standby === self && !this.#ports.reaches(host ?? ''))
-      // If the log has lost the deletion of the volume's VM, that deletion has left the volume on the shelf, this
-      // host's record of volumes that it stores as whole images.
-      const shelved = this.#hasDeleted(lostWith)
-        ? this.#shelf.all().findLast(({ volume }) => volume.name === name)
-        : undefined
+      // If the log has lost the deletion of the volume's VM, or the volume's release from it, the volume is on the shelf.
+      const isReleased = point === undefined && this.#keepsLastDisks(lostWith)
+      const shelved =
+        this.#hasDeleted(lostWith) || isReleased
+          ? this.#shelf.all().findLast(({ isSecond, volume }) => volume.name === name && !isSecond)
+          : undefined
       const found =
         isSource && (shelved?.volume.content ?? point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1])
       return found ? [[name, () => this.#release(lostWith, record, found)]] : []
@@ -311,6 +312,13 @@ export class HostVolumes {
     if (isUnstored || vms.grantOf(vm) !== undefined || lookUpDisks(disks, vm) !== 'absent') return undefined
     return kept.findLast(({ point }) => compareEpochs(nextPlacement(point.epoch, epoch[2]), epoch) === 0)
       ?.point
+  }
+
+  /** Whether this host has stored the disks that the VM had here last as a recovery point. */
+  #keepsLastDisks({ epoch, vm }: Holder): boolean {
+    const isLast = ({ point, role }: Holding): boolean =>
+      role === 'kept' && compareHomes(point.epoch, epoch) === 0 && compareEpochs(point.epoch, epoch) >= 0
+    return this.#ports.holdings.of(vm).some(isLast)
   }
 
   /**
