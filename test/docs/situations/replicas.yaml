@@ -1,5 +1,5 @@
 commands:
-  godwit vm list -c name,host,safe:
+  godwit vm list -c name,host,safe,host-loss,site-loss:
     before: lab until 'godwit vm list -o json | jq -e ".items[0].safeAt"'
     eventually: true
   godwit vm failover web --dry-run:
