@@ -139,3 +139,7 @@ export const sizeOf = (vm: VmMarks & NonNullable<VmMarks['runsWith']>): NonNulla
 /** Whether the host of a VM does not answer, so that its last report may be outdated. */
 export const isHostSilent = (hostState: string): boolean =>
   hostState === 'unreachable' || hostState === 'lost' || hostState === 'removed'
+
+/** Whether a view of a VM rests on a current report of its host, so that it is evidence of the VM's state. */
+export const isReportCurrent = (vm: { readonly hostState: string; readonly stale: boolean }): boolean =>
+  !vm.stale && !isHostSilent(vm.hostState)

@@ -6,7 +6,7 @@ import { isInSync } from '../../vm/copy-advice.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import type { VmSpec } from '../../vm/spec.ts'
-import { isHostSilent } from '../../vm/vm-marks.ts'
+import { isReportCurrent } from '../../vm/vm-marks.ts'
 import type { Command } from '../command.ts'
 import { unless, usage } from '../failures.ts'
 import { isPeerAway } from '../waits/job-poller.ts'
@@ -49,8 +49,11 @@ const GOALS: Readonly<Record<string, Goal>> = {
       spec.health === undefined ? ['health check', `godwit vm set ${name} --health tcp:22`] : undefined,
   },
   complete: {
-    isReached: ({ incomplete, state }) =>
-      incomplete === undefined && !['fetching', 'unknown'].includes(state),
+    // Before a VM has started, its host may not have begun the download, and then reports nothing missing.
+    isReached: ({ incomplete, lacksDisks, state, wanted }) =>
+      incomplete === undefined &&
+      lacksDisks === undefined &&
+      (['running', 'paused', 'asleep'].includes(state) || (state === 'stopped' && wanted === 'stopped')),
     progress: ({ incomplete, state }) => incomplete && { state, why: describeIncomplete(incomplete) },
   },
   'in-sync': {
@@ -119,7 +122,7 @@ async function waitForVm(session: Session): Promise<number> {
       const answerMs = Math.min(ANSWER_MS, Math.max(ANSWER_MS_MIN, wait.leftMs))
       const answered = await session.ask('vm.show', { name: found?.id ?? name }, answerMs)
       const { vm } = answered.value
-      const isCurrent = !vm.stale && !isHostSilent(vm.hostState)
+      const isCurrent = isReportCurrent(vm)
       boot = isCurrent && goal.watchesBoot ? await watchBoot(session, vm, boot) : undefined
       if (isCurrent && goal.isReached(vm, boot)) {
         await session.show('vm', {

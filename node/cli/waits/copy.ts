@@ -6,7 +6,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { describeCopy } from '../../vm/copy-advice.ts'
 import { isSynchronous } from '../../vm/protection.ts'
-import { type CopyMark, isHostSilent } from '../../vm/vm-marks.ts'
+import { type CopyMark, isHostSilent, isReportCurrent } from '../../vm/vm-marks.ts'
 import type { OptionRow } from '../command.ts'
 import { humanDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'
@@ -65,7 +65,8 @@ export async function untilCopied(
     if (why !== undefined) throw new GodwitError({ code: 'NO_COPY', vm: name, why })
     const others = preferred.filter((host) => host !== vm.host)
     const isElsewhere = others.length > 0 && !others.includes(copy?.at ?? '')
-    if (copy && isReached(copy, isAutomatic, forMs) && (!isElsewhere || forMs >= CHOICE_MS)) {
+    const isDone = copy !== undefined && isReportCurrent(vm) && isReached(copy, isAutomatic, forMs)
+    if (isDone && (!isElsewhere || forMs >= CHOICE_MS)) {
       if (isElsewhere) session.warn([`${others.join(', ')} cannot hold the copy of ${name} now`])
       return sayReached(session, { ...vm, name }, copy)
     }

@@ -4,7 +4,7 @@ import { refuseIf } from '../../../protocols/outcome.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { DEFAULT_RPO, isSynchronous } from '../../vm/protection.ts'
 import { describeSiteFailover, howToArmForSite, priceOfSiteFailover } from '../../vm/site-failover.ts'
-import { isHostSilent } from '../../vm/vm-marks.ts'
+import { isHostSilent, isReportCurrent } from '../../vm/vm-marks.ts'
 import { humanDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { nameOfCreated } from './start.ts'
@@ -38,7 +38,7 @@ export async function untilSiteFailoverApplies(session: Session, id: string): Pr
     const { vm } = await show()
     const mark = vm.siteFailover
     if (vm.wanted === 'stopped') return session.note(`${name} is stopped: it is armed when it runs`)
-    if (mark?.state === 'armed')
+    if (mark?.state === 'armed' && isReportCurrent(vm))
       return session.noteLast(`${name} is armed: ${mark.at} takes it over if ${vm.site} is lost`)
     const why = whyHopeless(vm) ?? ''
     if (why !== last.why) Object.assign(last, { why, sinceMs: wait.elapsedMs })
