@@ -486,6 +486,10 @@ export const JSON_DEPTH_MAX = 32
  * request tests whether each key is at its default.
  */
 export const REQUEST_KEYS_MAX = 1_024
+/** The most earlier VMs of its command that a dry run counts. With a spec, their keys stay below REQUEST_KEYS_MAX. */
+export const EARLIER_STEPS_MAX = 100
+/** The most bytes of the earlier VMs that a dry run counts. With a spec, they fit into one request. */
+export const EARLIER_BYTES_MAX = 48 * 1024
 /** The most finished jobs that a peer keeps, at about 1 KiB each. That allows a job every ten minutes for JOB_KEPT_MS. */
 export const JOBS_KEPT = 1_024
 /** How long a finished job is kept, so that an operator who returns after a weekend or a week can still read it. */

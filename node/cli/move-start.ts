@@ -4,6 +4,7 @@ import type { MoveForecast } from '../rpc/views.ts'
 import { start } from './commands/job.ts'
 import { agreed } from './input/confirmation.ts'
 import { humanBytes, humanRange, humanSeconds } from './output/human.ts'
+import { askDry, type Rehearsal } from './rehearsal.ts'
 import type { Session } from './session.ts'
 import { many } from '../endpoints/status/page/phrases.ts'
 
@@ -28,15 +29,17 @@ export function tellForecast(session: Session, name: string, expected: MoveForec
 
 /**
  * Fetches the forecast of a move. Returns undefined if a peer is too old or takes too long.
+ * @param rehearsal For a dry run of several moves, in which the earlier moves count.
  * @throws GodwitError if the VM cannot move.
  */
 export async function forecast(
   session: Session,
   params: object,
   timeoutMs: number,
+  rehearsal?: Rehearsal,
 ): Promise<MoveForecast | undefined> {
   try {
-    const expected = await session.get('vm.forecast', params, timeoutMs)
+    const expected = await askDry(session, 'vm.forecast', params, timeoutMs, rehearsal)
     session.warn(expected.warnings)
     return expected
   } catch (error) {

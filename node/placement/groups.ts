@@ -15,7 +15,7 @@ import { finish, type Search, Work } from './planner/work.ts'
 import { byGroup } from './group-index.ts'
 import { whyPortTaken } from './taken-ports.ts'
 
-export type Follower = Omit<Supposed, 'host'>
+export type Follower = Omit<Supposed, 'host' | 'wanted'>
 
 export type Circumstances = PlacementPreferences & {
   /**

@@ -51,6 +51,7 @@ export type Supposed = {
   readonly spec: string
   readonly host: PeerId
   readonly bytes?: number
+  readonly wanted?: SiteVm['wanted']
 }
 
 /**
@@ -59,11 +60,15 @@ export type Supposed = {
  */
 export function supposing(hosts: readonly Host[], placed: readonly Supposed[], absent: VmId): Host[] {
   const site = hosts[0]?.logs?.site
-  if (site === undefined) return [...hosts]
+  return site === undefined ? [...hosts] : within(hosts, supposedIn(site, placed, absent), absent)
+}
+
+/** Returns the state of a site on which `supposing` bases its hosts. */
+export function supposedIn(site: SiteState, placed: readonly Supposed[], absent: VmId = ''): SiteState {
   const vms = {} as SiteState['vms']
   const reservations = { ...site.reservations }
   for (const vm of Object.values(site.vms)) if (vm.id !== absent) vms[vm.id] = vm
-  for (const { bytes = 0, host, id, name, spec } of placed) {
+  for (const { bytes = 0, host, id, name, spec, wanted = 'running' } of placed) {
     const disks = vms[id]?.disks ?? [{ image: '', bytes }]
     vms[id] = {
       id,
@@ -71,14 +76,14 @@ export function supposing(hosts: readonly Host[], placed: readonly Supposed[], a
       spec,
       host,
       disks,
-      wanted: 'running',
+      wanted,
       epoch: [0, 0, 0, 0],
       kill: false,
       deleting: false,
     }
     delete reservations[id]
   }
-  return within(hosts, { ...site, vms, reservations }, absent)
+  return { ...site, vms, reservations }
 }
 
 /**

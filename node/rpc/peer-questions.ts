@@ -20,7 +20,17 @@ import {
 import { ADDRESSES_MAX } from '../../protocols/join/messages.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { MEASURES } from './history-tiers.ts'
-import { type Askers, checkTexts, flag, IMAGE_ID, job, named, nothing, VM_ID } from './operations/row.ts'
+import {
+  type Askers,
+  checkTexts,
+  earlier,
+  flag,
+  IMAGE_ID,
+  job,
+  named,
+  nothing,
+  VM_ID,
+} from './operations/row.ts'
 import { historyQuestion } from './history-params.ts'
 import { imageView, type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
 import { BALANCE_QUESTIONS } from './operations/balance.ts'
@@ -137,6 +147,7 @@ export const PEER_QUESTIONS = {
         .array(z.strictObject({ id: arriving.vm, name: arriving.name, spec: arriving.spec, bytes: count }))
         .max(SITE_VMS_MAX)
         .optional(),
+      earlier,
     }),
     answer: chosenHost,
     askers: 'home',

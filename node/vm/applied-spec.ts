@@ -7,6 +7,7 @@
  *   the file has it                        drift      the VM's value stays
  *   neither has it                         conflict   the VM's value stays, and so does the record
  */
+import type { Failure } from '../../protocols/errors.ts'
 import { looksDerived } from './mac.ts'
 import { slotted, type SlottedDisk, type SpecDisk } from './disk-slots.ts'
 import type { SecretSources } from './secret-sources.ts'
@@ -67,6 +68,15 @@ export function notingRename(id: string, before: VmSpec, after: VmSpec): VmSpec 
 /** Whether the file that has made the VM `id` gives it the name `name`, which it has lost since. */
 export const wasRenamedFrom = (id: string, spec: VmSpec, name: string): boolean =>
   spec.name !== name && spec.applied?.['renamed'] === short([id, name])
+
+export const isRenamed = ({ applied }: VmSpec): boolean => applied?.['renamed'] !== undefined
+
+/** Builds the refusal to create a file's VM `name` a second time. */
+export const refusedAsRenamed = (name: string, now: Record<'name' | 'site', string>): Failure => ({
+  code: 'USAGE',
+  why: `the VM that a file has made as ${name} was renamed to ${now.name}`,
+  next: `write ${now.name} into its file and apply that, or godwit vm rename ${now.site}/${now.name} ${name}`,
+})
 
 /** Returns the part of `applied` that stands for the versions of a file's secrets. It says nothing of their values. */
 export function appliedSecrets(secrets: SecretSources): Applied {

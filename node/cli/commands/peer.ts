@@ -10,6 +10,7 @@ import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
 import { parseDuration } from '../../base/duration.ts'
 import type { RemovalView } from '../../rpc/views.ts'
 import { forwardsOf } from '../../vm/forwards.ts'
+import { Rehearsal } from '../rehearsal.ts'
 import type { Session } from '../session.ts'
 import { Wait } from '../waits/wait.ts'
 import { REPLACE } from './peer-offline.ts'
@@ -180,27 +181,51 @@ async function drain(session: Session): Promise<number> {
   const again = `godwit peer drain ${name}`
   if (movesVms && !params.dryRun) {
     const exit = (await moveVmsAway(session, peer, to ?? 'auto')) || (await confirmEmpty(session, peer))
-    session.conclude(
-      exit === 0
-        ? `${name} is drained and has no VMs; after the maintenance: ${again} --undo --move-back`
-        : `${name} is drained, but not all its VMs have left. Repeat the command; if its site has no room, add --to SITE`,
-    )
+    if (exit === 0)
+      session.conclude(
+        `${name} is drained and has no VMs; after the maintenance: ${again} --undo --move-back`,
+      )
+    else
+      session.conclude(
+        `${name} is not empty: it still has ${(await vmsLeftOn(session, peer)) || 'VMs'}. Repeat the command; if its site has no room, add --to SITE`,
+      )
     return exit
   }
+  if (peer.keepsVotes !== undefined)
+    throw new GodwitError({ code: 'VOTES_HELD', peer: name, ...peer.keepsVotes })
   await session.show('peer', answered)
   if (undo) {
     session.conclude(`${name} ${params.dryRun ? 'would be' : 'is'} no longer drained`)
     return 0
   }
   if (params.dryRun) session.note(`${name} would get no new VMs, and lose its votes`)
-  else session.conclude(`${name} is drained, and gets no new VMs; after the maintenance: ${again} --undo`)
-  if (movesVms) return forecastMoves(session, peer.id, to)
-  const here = peer.vms > 0 ? (await vmsOn(session, peer.id)).map((vm) => vm.name) : []
-  if (peer.vms > 0)
-    session.note(
-      `${name} still has ${listed(here) || many(peer.vms, 'VM')}. To empty it: ${again} --move-vms`,
+  if (movesVms) {
+    const exit = await forecastMoves(session, peer.id, to)
+    const [volume] = peer.volumes ?? []
+    if (exit === 0 && volume !== undefined) await checkVolumeLeaves(session, peer, volume)
+    return exit
+  }
+  const left = await vmsLeftOn(session, peer)
+  if (left !== '')
+    session.noteLast(
+      `${params.dryRun ? `${name} would still have` : `${name} gets no new VMs, but still has`} ${left}. To empty it: ${again} --move-vms`,
     )
+  else if (!params.dryRun)
+    session.conclude(`${name} is drained, and gets no new VMs; after the maintenance: ${again} --undo`)
   return 0
+}
+
+/** Names the VMs of a peer for a message, or returns an empty string. It asks the site's log, because a list may be stale. */
+async function vmsLeftOn(session: Session, peer: Answer<'peer.drain'>): Promise<string> {
+  const answer =
+    peer.holds === undefined
+      ? await session.get('peer.drain', { name: peer.id, dryRun: true }).catch(() => peer)
+      : peer
+  if (answer.holds !== undefined) return listed(answer.holds)
+  // Peers of older releases do not send `holds`.
+  if (peer.vms === 0) return ''
+  const vms = await vmsOn(session, peer.id).catch(() => [])
+  return listed(vms.map(({ name }) => name)) || many(peer.vms, 'VM')
 }
 
 const vmsOn = async (session: Session, peer: string): Promise<VmView[]> =>
@@ -212,11 +237,13 @@ const vmsOn = async (session: Session, peer: string): Promise<VmView[]> =>
  */
 async function forecastMoves(session: Session, peer: string, to: string | undefined): Promise<number> {
   const here = await vmsOn(session, peer)
+  const rehearsal = new Rehearsal()
   const leaving = new Set(here.map(({ name }) => name))
   const ask = async (vm: string, name: string): Promise<void> => {
     const { spec } = await session.get('vm.show', { name: vm })
     const along = spec.placement?.together && here.map(({ id }) => id)
-    const { host, warnings, whyCold } = await session.get(
+    const { host, warnings, whyCold } = await rehearsal.next(
+      session,
       'vm.forecast',
       { name: vm, to: to ?? 'auto', along },
       FORECAST_MS,
@@ -228,7 +255,9 @@ async function forecastMoves(session: Session, peer: string, to: string | undefi
         `the forwarded port ${port}/${protocol} of ${name} would change its address to that of ${host}`,
       ])
   }
-  for (const { id, name } of here)
+  // A drain that chooses the destinations keeps small VMs from taking the only room for a large VM.
+  const ordered = to === undefined ? here.toSorted((a, b) => b.memoryMiB - a.memoryMiB) : here
+  for (const { id, name } of ordered)
     await unlessOlder(ask(id, name)).catch((error: unknown) => {
       session.note(`${name} would stay: ${envelopeOf(error, '').message}`)
       leaving.delete(name)
@@ -272,10 +301,8 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
     const { holds = [], reported = true, volumes: [volume] = [] } = answer as Partial<typeof answer>
     if (holds.length === 0 && reported) {
       if (volume === undefined) return answer.copies?.length ? handOver(session, id) : 0
-      const peers = await session.get('peer.list')
-      const hasHeir = peers.some((each) => each.site === site && each.state === 'alive' && !each.draining)
-      if (!hasHeir || answer.state !== 'alive' || forVolumes.leftMs <= 0)
-        throw new GodwitError({ code: 'VOLUME_REFUSED', volume, cause: 'kept', by: peer })
+      await checkVolumeLeaves(session, answer, volume)
+      if (forVolumes.leftMs <= 0) throw keptVolume(answer, volume)
       forVolumes.report(`another host takes over volume ${volume}`)
       await forVolumes.again()
     } else if (!(await forVms.again()))
@@ -286,6 +313,17 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
       )
   }
 }
+
+/** @throws GodwitError if no other host can take over a free volume of the drained peer. */
+async function checkVolumeLeaves(session: Session, peer: PeerView, volume: string): Promise<void> {
+  const hasHeir = (await session.get('peer.list')).some(
+    ({ draining, id, site, state }) => id !== peer.id && site === peer.site && state === 'alive' && !draining,
+  )
+  if (!hasHeir || peer.state !== 'alive') throw keptVolume(peer, volume)
+}
+
+const keptVolume = ({ name, site }: PeerView, volume: string): GodwitError =>
+  new GodwitError({ code: 'VOLUME_REFUSED', volume, cause: 'kept', by: `${site}/${name}` })
 
 /**
  * Has other hosts take the data that only this peer has. Data that stays causes only a warning, because a drain deletes

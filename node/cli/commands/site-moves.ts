@@ -9,6 +9,7 @@ import { bwlimitFlag, bwlimitOf } from '../input/bwlimit.ts'
 import { agreed, asksOperator, DRY_RUN, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import { followMoves } from '../move-batch.ts'
 import { forecast } from '../move-start.ts'
+import { Rehearsal } from '../rehearsal.ts'
 import type { Session } from '../session.ts'
 import { Wait } from '../waits/wait.ts'
 import { DETACH, JOB_TIMEOUT, showStarted, START_MS } from './job.ts'
@@ -147,9 +148,10 @@ async function rehearse(
 ): Promise<number> {
   const { isEager: _, names: along, ...terms } = moves ?? {}
   const rows: SiteMove[] = []
+  const rehearsal = new Rehearsal()
   for (const vm of vms) {
     try {
-      const made = await forecast(session, { ...terms, name: vm.id, along }, FORECAST_MS)
+      const made = await forecast(session, { ...terms, name: vm.id, along }, FORECAST_MS, rehearsal)
       if (made?.whyCold) session.warn([`${vm.name} would be powered off for its move: ${made.whyCold}`])
       rows.push({ ...vm, to: made?.host ?? '', wireBytes: made?.wireBytes ?? null, why: '' })
     } catch (error) {

@@ -6,9 +6,10 @@ import type {
   RecoveryResult,
   VmRecovery,
 } from '../../rpc/operations/lost-site.ts'
+import { hopelessVms } from '../../features/failover/lost-site/hopeless-vms.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
-import { confirmed, asksOperator, DRY_RUN } from '../input/confirmation.ts'
+import { confirmed, asksOperator, DRY_RUN, noteAssumedForce } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { humanDuration } from '../output/human.ts'
 import { exitOf, follow } from '../waits/job.ts'
@@ -93,14 +94,8 @@ async function recover(session: Session): Promise<number> {
   if (session.has('dryRun')) {
     await session.showItem('recovery-step', plan.vms)
     for (const line of notes) session.note(line)
-    if (mesh !== undefined) return 0
-    if (plan.first !== '') {
-      session.note(plan.first)
-      return RULES.MESH_LOST.exit
-    }
-    if (plan.vms.length > 0) return 0
-    session.note(`no VM or replica of site ${plan.site} was found`)
-    return RULES.NOT_FOUND.exit
+    if (!drill) noteAssumedForce(session)
+    return foreseeEnd(session, plan, mesh !== undefined)
   }
   const fates = plan.vms.map((vm) => explained(vm, plan.heardAt !== null))
   if (!drill) for (const line of [...fates, ...notes]) session.note(line)
@@ -118,12 +113,9 @@ async function recover(session: Session): Promise<number> {
     session.note(
       `the mesh ${on === '' ? 'needed no recovery' : 'was recovered'}, and works without ${plan.site}`,
     )
-    // A VM without a replica does not fail the command, because the mesh was all that could be recovered.
-    if (plan.vms.every(({ point, state }) => state === 'impossible' && point === null)) {
+    if (hasNoReplicas(plan)) {
       await session.showItem('recovery-result', plan.vms.map(leftBehind))
-      if (plan.vms.length === 0 || plan.missing.length === 0) return 0
-      session.note(`replicas may be on ${listed(plan.missing)}; repeat the command when they answer`)
-      return RULES.PEER_UNREACHABLE.exit
+      return endWithMeshOnly(session, plan)
     }
   }
   const started = await session.get('site.recover', { ...order, force, ...earlyOf(session) })
@@ -136,6 +128,33 @@ async function recover(session: Session): Promise<number> {
     if (last !== undefined && last.state !== 'running')
       await session.showItem('recovery-result', resultsOf(last))
   }
+}
+
+/** Says why the recovery would fail, if it would, and returns its exit status. */
+function foreseeEnd(session: Session, plan: RecoveryPlan, recoversMesh: boolean): number {
+  if (recoversMesh && hasNoReplicas(plan)) return endWithMeshOnly(session, plan)
+  if (!recoversMesh && plan.first !== '') {
+    session.note(plan.first)
+    return RULES.MESH_LOST.exit
+  }
+  if (plan.vms.length === 0) {
+    session.note(`no VM or replica of site ${plan.site} was found`)
+    return RULES.NOT_FOUND.exit
+  }
+  const hopeless = hopelessVms(plan.vms).map(({ name }) => name)
+  if (hopeless.length === 0) return 0
+  session.note(`the command would fail, because ${listed(hopeless)} cannot come back`)
+  return RULES.RECOVERY_INCOMPLETE.exit
+}
+
+const hasNoReplicas = ({ vms }: RecoveryPlan): boolean =>
+  vms.every(({ point, state }) => state === 'impossible' && point === null)
+
+/** Returns the exit status if the mesh is all that can be recovered. A VM without a replica then does not fail the command. */
+function endWithMeshOnly(session: Session, { missing, vms }: RecoveryPlan): number {
+  if (vms.length === 0 || missing.length === 0) return 0
+  session.note(`replicas may be on ${listed(missing)}; repeat the command when they answer`)
+  return RULES.PEER_UNREACHABLE.exit
 }
 
 /** Asks for the plan, and waits while the site is silent but does not count as lost yet. */

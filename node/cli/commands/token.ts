@@ -5,7 +5,7 @@ import type { Answered } from '../../endpoints/control/client.ts'
 import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
 import { envelopeOf, usage } from '../failures.ts'
-import { asksOperator, confirmed, DRY_RUN, isYes } from '../input/confirmation.ts'
+import { asksOperator, confirmed, DRY_RUN, isYes, noteAssumedForce } from '../input/confirmation.ts'
 import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
@@ -218,6 +218,7 @@ async function createForSpare(session: Session, name: string, expiryMs: number):
   )
   if (session.has('dryRun')) {
     if (!session.isText) await session.show('token-created', plan)
+    noteAssumedForce(session)
     return 0
   }
   const force = session.has('force')

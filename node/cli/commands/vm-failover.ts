@@ -4,7 +4,7 @@ import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { listed } from '../../base/text.ts'
 import { stopOrder } from '../../reconcile/stop-order.ts'
 import type { Command } from '../command.ts'
-import { agreed, confirmed, DRY_RUN } from '../input/confirmation.ts'
+import { agreed, confirmed, DRY_RUN, noteAssumedForce } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { runEach } from '../several.ts'
 import { humanDuration } from '../output/human.ts'
@@ -142,6 +142,7 @@ async function isAgreed(session: Session, plans: readonly FailoverPlan[]): Promi
 async function bringBack(session: Session, name: string, plan: FailoverPlan): Promise<number> {
   if (session.has('dryRun')) {
     await session.showItem('failover', plan)
+    if (plan.mode === 'takeover') noteAssumedForce(session)
     return plan.lacksMajority === true ? RULES.FAILOVER_NO_MAJORITY.exit : 0
   }
   const agreedOn = { point: plan.point.id, to: plan.toId, ...(plan.mode === 'fork' && { as: plan.as }) }

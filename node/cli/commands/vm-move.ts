@@ -9,6 +9,7 @@ import { DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Moves } from '../../features/moves/plans/move-steps.ts'
 import { moveSeveral } from '../move-batch.ts'
+import { Rehearsal } from '../rehearsal.ts'
 import { runEach } from '../several.ts'
 import { forecast, startMove } from '../move-start.ts'
 import { parseHours } from '../../../protocols/rate/schedule.ts'
@@ -94,7 +95,7 @@ export const vmMove: Command = {
     ['vm move web --to hill --dry-run', 'show what would be sent, and how long that would take'],
   ],
   timeout: JOB_TIMEOUT,
-  run: move,
+  run: (session) => move(session),
 }
 
 function termsOf(session: Session): Omit<Moves, 'names' | 'isEager'> {
@@ -112,17 +113,18 @@ async function several(session: Session): Promise<number> {
   const moves = { ...termsOf(session), names: [...session.names], isEager: session.has('detach') }
   if (!session.has('dryRun')) return moveSeveral(session, moves, session.timeoutMs)
   const { steps } = await (await import('../own-plan.ts')).draft(session, moves)
+  const rehearsal = new Rehearsal()
   return runEach(
     session,
     { ...VM, several: 'in turn' },
-    (each) => move(each).catch((error: unknown) => unlessAsleep(each, error)),
+    (each) => move(each, rehearsal).catch((error: unknown) => unlessAsleep(each, error)),
     steps.map(({ typed }) => typed),
   )
 }
 
-function move(session: Session): Promise<number> {
+function move(session: Session, rehearsal?: Rehearsal): Promise<number> {
   const params = { name: session.word('vm'), ...termsOf(session) }
-  return session.has('dryRun') ? plan(session, params) : startMove(session, params)
+  return session.has('dryRun') ? plan(session, params, rehearsal) : startMove(session, params)
 }
 
 /** Returns only the move options that the operator typed, because an older peer may not know all options. */
@@ -193,6 +195,7 @@ const PLAN_MS = 10_000
 async function plan(
   session: Session,
   params: { mode: string; name: string; to: string; bwlimit?: number | undefined },
+  rehearsal?: Rehearsal,
 ): Promise<number> {
   const { mode, name, to, bwlimit } = params
   const { spec, vm } = await session.get('vm.show', { name }, PLAN_MS)
@@ -203,7 +206,7 @@ async function plan(
     throw new GodwitError({ code: 'MOVE_REFUSED', vm: name, why: `it already runs on ${peer.name}` })
   }
   const along = spec.placement?.together && session.names
-  const expected = await forecast(session, { ...params, along }, WHOLE_FORECAST_MS)
+  const expected = await forecast(session, { ...params, along }, WHOLE_FORECAST_MS, rehearsal)
   const choice = expected?.choice
   tellChoice(session, choice)
   await session.showItem('move-plan', {

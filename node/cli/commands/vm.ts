@@ -1,4 +1,5 @@
 /** Commands for VMs, except `vm create` and `vm move`. */
+import { RULES } from '../../../protocols/error-rules.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { Command } from '../command.ts'
 import { confirmedForVms, DRY_RUN } from '../input/confirmation.ts'
@@ -164,7 +165,9 @@ async function removeOne(session: Session): Promise<number> {
   const isForced = session.has('force')
   const waiting = await queueFor(session, name)
   if (waiting !== undefined && isDryRun) return enqueue(session, waiting, 'vm.delete', {})
-  if (isDryRun) await unlessOlder(session.get('vm.delete.plan', { name, force: isForced }))
+  const plan = isDryRun
+    ? await unlessOlder(session.get('vm.delete.plan', { name, force: isForced }))
+    : undefined
   if (isDryRun || isForced) {
     const answered = await session.ask('vm.show', { name })
     if (isDryRun) await session.show('vm-detail', answered)
@@ -173,6 +176,13 @@ async function removeOne(session: Session): Promise<number> {
     const hostState = vm.hostState
     const isLost = !['alive', 'suspect', undefined].includes(hostState)
     if (isForced && isLost) session.note(`${host} is ${hostState}. ${afterForce(name, host)}`)
+  }
+  if (plan?.waitsFor) {
+    const { waitsFor: host } = shownWithSites(plan)
+    session.note(
+      `${host} does not answer, so the deletion would only be recorded until it is back. If it is gone for good, add --force`,
+    )
+    return RULES.DEFERRED.exit
   }
   if (isDryRun) {
     session.note('this VM and its disks would be deleted')

@@ -7,6 +7,7 @@
 import { digestOf } from '../../vm/spec-digest.ts'
 import { envelopeOf, PARTIAL, printError, Refused, usage } from '../failures.ts'
 import { secretSealer } from '../credentials/secrets.ts'
+import { Rehearsal } from '../rehearsal.ts'
 import type { Session } from '../session.ts'
 import { mistake, placeOf, readDocuments, type Source } from './documents.ts'
 import type { Entry } from './entry.ts'
@@ -39,20 +40,21 @@ export async function apply(session: Session): Promise<number> {
   if (needsConsent(session) && !(await confirmedPlans(session, planned))) return 1
   const isDry = session.has('dryRun')
   const failures: number[] = []
-  const perform = async (step: 'apply' | 'settle'): Promise<void> => {
-    for (const { entry, plan } of planned.filter((each) => !isDry && each.entry.error === null))
-      await plan[step]?.().catch((error: unknown) => {
+  const rehearsal = new Rehearsal()
+  const perform = async (step: 'apply' | 'rehearse' | 'settle'): Promise<void> => {
+    for (const { entry, plan } of planned.filter((each) => each.entry.error === null))
+      await (step === 'rehearse' ? plan.rehearse?.(rehearsal) : plan[step]?.())?.catch((error: unknown) => {
         entry.error = envelopeOf(error, session.peer)
         failures.push(entry.error.exit)
-        if (step === 'apply') entry.action = 'failed'
+        if (step !== 'settle') entry.action = 'failed'
         else if (session.isText) session.io.err(printError(entry.error, false))
       })
   }
-  await perform('apply')
+  await perform(isDry ? 'rehearse' : 'apply')
   // Text output is printed before the wait, which may take hours. Structured output is printed once, after the wait,
   // with the outcome.
   if (session.isText) await printEntries(session, entries, !isDry)
-  if (!session.has('detach')) await perform('settle')
+  if (!isDry && !session.has('detach')) await perform('settle')
   if (!session.isText) await printEntries(session, entries, !isDry)
   if (failures.length > 0)
     return planned.some(({ entry, plan }) => plan.apply && entry.error === null)
@@ -134,6 +136,7 @@ async function readAll(session: Session): Promise<Described[]> {
 async function worldOf(session: Session, described: readonly Described[], isApply: boolean): Promise<World> {
   const names = new Set(described.map(({ kind, name }) => `${kind} ${name}`))
   const lists = new Map<string, Promise<unknown>>()
+  const vms = new Map<string, ReturnType<World['show']>>()
   return {
     session,
     isApply,
@@ -144,6 +147,12 @@ async function worldOf(session: Session, described: readonly Described[], isAppl
       if (!lists.has(method)) lists.set(method, session.get(method, {}, ANSWER_MS))
       return lists.get(method) as never
     },
+    show(name) {
+      const shown = vms.get(name) ?? session.get('vm.show', { name }, ANSWER_MS)
+      vms.set(name, shown)
+      return shown
+    },
+    rehearsed: new Map(),
     quotas: new Map(),
     subnets: new Map(),
   }

@@ -6,9 +6,11 @@ import { SCHEMA } from '../../endpoints/control/envelope.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { SiteView } from '../../rpc/views.ts'
 import { isMap } from '../../vm/changed-spec.ts'
+import type { NewSpec } from '../../vm/spec.ts'
 import { envelopeOf, PARTIAL, Refused } from '../failures.ts'
 import type { Io } from '../invocation.ts'
 import type { secretSealer } from '../credentials/secrets.ts'
+import type { Rehearsal } from '../rehearsal.ts'
 import type { Session } from '../session.ts'
 import { mistake, type Source } from './documents.ts'
 import type { Difference } from './entry.ts'
@@ -43,6 +45,11 @@ export type Plan = {
   readonly losses?: () => Promise<readonly string[]> | readonly string[]
   /** Carries out the plan. Undefined if there is nothing to do. */
   readonly apply: (() => Promise<unknown>) | undefined
+  /**
+   * Takes the place of `apply` in a dry run, and fails as it would after the earlier plans. Planning has tried each change
+   * only on its own.
+   */
+  readonly rehearse?: (rehearsal: Rehearsal) => Promise<unknown>
   /** Waits until the change has taken effect. It is called after all plans are applied. */
   readonly settle?: () => Promise<unknown>
 }
@@ -61,6 +68,10 @@ export type World = {
   ): Promise<Answer<M>>
   /** Quotas as the files have them, by project. Projects are planned first. */
   readonly quotas: Map<string, Answer<'project.list'>[number]['quota']>
+  /** The specs of the VMs that a dry run has created so far, by site and project. */
+  readonly rehearsed: Map<string, readonly NewSpec[]>
+  /** Returns a VM, and caches it for all documents. */
+  show(name: string): Promise<Answer<'vm.show'>>
   /** The subnets of the networks planned so far, by network name. */
   readonly subnets: Map<string, string>
 }

@@ -8,7 +8,7 @@ const ACTIONS = {
   update: ['~', 'to update', 'updated'],
   none: ['=', 'unchanged', 'unchanged'],
   unreachable: ['?', 'unreachable', 'unreachable'],
-  failed: ['!', 'failed', 'failed'],
+  failed: ['!', 'would fail', 'failed'],
 } as const
 
 /** Longer values are truncated in text output. `-o json` prints them in full. */

@@ -5,6 +5,7 @@
 import { isAbsolute, join } from 'node:path'
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { checkValue } from '../../base/config/yaml.ts'
 import { refusesParameter } from '../../features/older-peers/command-requests.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -13,9 +14,12 @@ import {
   appliedSecrets,
   compareSpecs,
   isAppliedFor,
+  isRenamed,
   keepingMacs,
   leavesOutDisk,
   markOf,
+  refusedAsRenamed,
+  wasRenamedFrom,
 } from '../../vm/applied-spec.ts'
 import { patchOf } from '../commands/vm-edit.ts'
 import { secretNamesIn, splitSealed, withSealed } from '../../vm/sealed-user-data.ts'
@@ -28,6 +32,7 @@ import { type NewSpec, unplaced, vmName } from '../../vm/spec.ts'
 import { isWithheld } from '../../vm/withheld-user-data.ts'
 import { causeOfError, unlessOlder } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
+import { askDry, type Rehearsal } from '../rehearsal.ts'
 import { untilRunning } from '../waits/start.ts'
 import { readText } from '../input/text-input.ts'
 import { checked, mistake, type Source } from './documents.ts'
@@ -39,6 +44,7 @@ import {
   isAway,
   isDenied,
   type Kind,
+  mapAtOnce,
   needs,
   needsSite,
   type Plan,
@@ -140,12 +146,13 @@ async function plan(world: World, written: Written): Promise<Plan> {
   const fleet = shown && (await fleetOf(world, shown))
   if (fleet !== undefined)
     mistake(source, ['vm'], `belongs to a fleet, until godwit fleet release ${fleet} --site ${home}`)
+  const unchecked = shown === undefined ? await checkNotRenamedAway(world, home, spec.name) : []
   const lacking = await lackingGrants(world, [{ site: home, spec }])
   const planned = async (applied: NewSpec['applied']): Promise<Plan> => {
     const found = await (shown === undefined
       ? create(world, written, home, applied)
       : update(world, written, shown, applied))
-    return { ...found, notes: [...(found.notes ?? []), ...lacking] }
+    return { ...found, notes: [...(found.notes ?? []), ...unchecked, ...lacking] }
   }
   try {
     return await planned({ ...appliedOf(spec, site), ...appliedSecrets(written.secrets) })
@@ -161,12 +168,11 @@ async function plan(world: World, written: Written): Promise<Plan> {
   }
 }
 
-async function show({ session }: World, site: string | undefined, name: string): Promise<Shown | undefined> {
+async function show(world: World, site: string | undefined, name: string): Promise<Shown | undefined> {
   try {
-    const named = await session.get('vm.show', { name: inSite(site, name) }, ANSWER_MS)
+    const named = await world.show(inSite(site, name))
     // A moving VM is looked up again by id, because the site that it has left shows only what the move recorded.
-    const shown =
-      named.vm.state === 'moving' ? await session.get('vm.show', { name: named.vm.id }, ANSWER_MS) : named
+    const shown = named.vm.state === 'moving' ? await world.show(named.vm.id) : named
     // The name is compared, because `vm.show` also matches the prefix of an id.
     return shown.vm.name === name && shown.vm.site === (site ?? shown.vm.site) ? shown : undefined
   } catch (error) {
@@ -189,19 +195,53 @@ async function fleetOf(world: World, { vm }: Shown): Promise<string | undefined>
 /** Finds the document's VM if it was moved to another site, so that `apply` does not create it a second time. */
 async function movedAway(world: World, { site, spec: { name } }: Written): Promise<Shown | undefined> {
   if (site === undefined) return undefined
-  // A VM's id begins with the id of the site that created the VM.
-  const home = world.sites.find((each) => each.name === site)?.id ?? ''
   for (const vm of await world.list('vm.list')) {
     // An evacuation or a recovery renames a VM whose name is taken.
     const isMeant =
       vm.name === name || (vm.site !== site && suffixedNames(vm.id, name, site).includes(vm.name))
     if (!isMeant || world.declares('vm', inSite(vm.site, vm.name))) continue
     const shown = await show(world, vm.site, vm.name).catch((error: unknown) => {
-      if (vm.id.startsWith(home) || !isAway(error)) throw error
+      if (isMadeAt(world, site, vm.id) || !isAway(error)) throw error
     })
-    if (shown && isAppliedFor({ ...shown.spec, name }, site)) return shown
+    if (shown === undefined) continue
+    // The record of a renamed VM has its old name until the file with its new name is applied.
+    if (
+      isAppliedFor({ ...shown.spec, name }, site) ||
+      (isRenamed(shown.spec) && isMadeAt(world, site, vm.id))
+    )
+      return shown
   }
   return undefined
+}
+
+/** A VM's id begins with the id of the site that created the VM. */
+const isMadeAt = ({ sites }: World, site: string, vm: string): boolean =>
+  vm.startsWith(sites.find(({ name }) => name === site)?.id ?? '')
+
+/**
+ * Refuses to create a VM that was renamed and has left its site. The site refuses that only for the VMs that it has.
+ * @returns Notes about VMs that could not be looked at. They do not block the creation, because a site may be off for weeks.
+ */
+async function checkNotRenamedAway(world: World, site: string, name: string): Promise<string[]> {
+  const away = (await world.list('vm.list')).filter(
+    (vm) =>
+      (vm.site !== site || vm.state === 'moving') &&
+      !vm.deleting &&
+      isMadeAt(world, site, vm.id) &&
+      !world.declares('vm', inSite(vm.site, vm.name)),
+  )
+  const notes = await mapAtOnce(away, async (vm) => {
+    try {
+      // The id finds a VM that the list still shows at the site that it has just left.
+      const shown = await world.show(vm.id)
+      if (wasRenamedFrom(vm.id, shown.spec, name)) refuse(refusedAsRenamed(name, shown.vm))
+      return []
+    } catch (error) {
+      if (!isAway(error) && !isDenied(error) && failureOf(error).code !== 'NOT_FOUND') throw error
+      return `${vm.site}/${vm.name} cannot be read now, so it was not checked for being this VM under a new name`
+    }
+  })
+  return notes.flat()
 }
 
 async function create(
@@ -231,20 +271,17 @@ async function create(
         : { ...cloudInit, userData: withSealed(cloudInit?.userData ?? '', sealed) },
   }
   const order = { site, host, start }
-  await dryRun(world, written, async () =>
-    session
-      .get(
-        'vm.create',
-        { ...order, spec: { ...spec, ...(await withoutFuture(world, written)) }, dryRun: true },
-        ANSWER_MS,
-      )
-      .catch(async (error: unknown) => {
+  const tried = { ...order, spec: { ...spec, ...(await withoutFuture(world, written)) }, dryRun: true }
+  const tryOut = (rehearsal?: Rehearsal) =>
+    dryRun(world, written, () =>
+      askDry(session, 'vm.create', tried, ANSWER_MS, rehearsal).catch(async (error: unknown) => {
         const failure = failureOf(error)
         if (failure.code !== 'NOT_FOUND' || failure.what !== 'image') throw error
         // A missing image is no error if another site has it, because `apply` downloads it.
         await session.get('image.search', { name: failure.name }, ANSWER_MS)
       }),
-  )
+    )
+  await tryOut()
   let id = ''
   return {
     read: null,
@@ -255,6 +292,12 @@ async function create(
         session.get('vm.create', { ...order, spec: wanted }, ANSWER_MS),
       )
       id = typeof created === 'number' ? unfinished('its image was not downloaded') : created.id
+    },
+    async rehearse(rehearsal) {
+      const earlier = world.rehearsed.get(inSite(site, project)) ?? []
+      await checkFutureQuota(world, written, earlier)
+      await tryOut(rehearsal)
+      world.rehearsed.set(inSite(site, project), [...earlier, written.spec])
     },
     settle: async () => start && untilRunning(session, inSite(site, id), name),
   }
@@ -284,7 +327,7 @@ async function update(
     ...Object.fromEntries(taken.map((key) => [key, wanted[key]])),
     applied: record && { ...applied, ...appliedSecrets(written.secrets) },
   }
-  const seal = resealing(world, written, shown, next.applied)
+  const seal = await resealing(world, written, shown, next.applied)
   const changes = patchOf(live, next)
   if (differing.some(({ key, kind }) => kind !== 'change' && key !== 'disks'))
     notes.push("apply --overwrite takes the file's values")
@@ -303,9 +346,9 @@ async function update(
   }
   if (Object.keys(changes).length === 0) return { ...found, apply: undefined }
   const order = { name: inSite(vm.site, vm.id), changes, ifDigest: record && digestOf(live) }
-  const tried = await dryRun(world, written, () =>
-    session.get('vm.set', { ...order, dryRun: true }, ANSWER_MS),
-  )
+  const tryOut = (rehearsal?: Rehearsal) =>
+    dryRun(world, written, () => askDry(session, 'vm.set', { ...order, dryRun: true }, ANSWER_MS, rehearsal))
+  const tried = await tryOut()
   if (seal) notes.push('its secrets are sealed again; the guest gets them at its next start')
   else if (taken.length === 0) notes.push('only its record of what the file says is written')
   if (vm.state !== 'stopped' && tried?.atNextStart.length)
@@ -326,31 +369,34 @@ async function update(
       `is missing, and the file takes protection from ${vm.site}/${vm.name}: write ${vm.site}`,
     )
   const set = () => session.get('vm.set', order, ANSWER_MS)
-  if (seal === undefined) return { ...found, losses, apply: set }
+  if (seal === undefined) return { ...found, losses, apply: set, rehearse: tryOut }
   // The versions are recorded last, so that the next apply repeats a seal that has failed. A seal changes the spec's digest.
   return {
     ...found,
     losses,
-    apply: () => seal().then(() => session.get('vm.set', { name: order.name, changes }, ANSWER_MS)),
+    apply: () => seal(false).then(() => session.get('vm.set', { name: order.name, changes }, ANSWER_MS)),
+    rehearse: (rehearsal) => seal(true).then(() => tryOut(rehearsal)),
   }
 }
 
-/** Returns the step that gives a VM the present values of its secrets, if their versions have changed since the last apply. */
-function resealing(
+/**
+ * Returns the step that gives a VM the present values of its secrets, if their versions have changed since the last
+ * apply. It reads the secrets at once, so that a missing secret stops `apply` before anything has changed.
+ */
+async function resealing(
   world: World,
   { secrets, source, spec }: Written,
   { spec: live, vm }: Shown,
   applied: NewSpec['applied'],
-): (() => Promise<unknown>) | undefined {
+): Promise<((isDry: boolean) => Promise<unknown>) | undefined> {
   const userData = spec.cloudInit?.userData ?? ''
   const names = secretNamesIn(userData)
   if (applied === undefined || names.length === 0 || applied['secrets'] === live.applied?.['secrets'])
     return undefined
-  return async () => {
-    const to = { site: vm.site, project: live.project ?? 'default' }
-    const envelope = await world.seal({ ...to, secrets, folder: source.folder, userData })
-    return world.session.get('vm.seal', { name: inSite(vm.site, vm.id), secrets: names, envelope }, ANSWER_MS)
-  }
+  const to = { site: vm.site, project: live.project ?? 'default' }
+  const envelope = await world.seal({ ...to, secrets, folder: source.folder, userData })
+  const order = { name: inSite(vm.site, vm.id), secrets: names, envelope }
+  return (isDry) => world.session.get('vm.seal', { ...order, dryRun: isDry }, ANSWER_MS)
 }
 
 /** Returns the file's disks, with the live size for each volume whose size the file omits. */
@@ -418,22 +464,10 @@ async function withoutFuture(world: World, { site, spec }: Written): Promise<obj
  * Runs a dry run, and ignores a refusal that applying an earlier document will resolve. Other refusals are reported at
  * the key that caused them.
  */
-async function dryRun<T>(
-  world: World,
-  { site, source, spec }: Written,
-  ask: () => Promise<T>,
-): Promise<T | undefined> {
-  const project = spec.project ?? 'default'
-  const quota = world.quotas.get(project)
-  const needed = {
-    cpus: spec.cpus,
-    memoryMiB: spec.memoryMiB,
-    diskMiB: spec.disks.reduce((sum, { sizeMiB = 0 }) => sum + sizeMiB, 0),
-  }
-  if (quota !== undefined && !(await exists(world, 'project', project)))
-    for (const key of ['cpus', 'memoryMiB', 'diskMiB'] as const)
-      if (needed[key] > (quota[key] ?? Infinity))
-        mistake(source, [key === 'diskMiB' ? 'disks' : key], `is more than the quota of project ${project}`)
+async function dryRun<T>(world: World, written: Written, ask: () => Promise<T>): Promise<T | undefined> {
+  const { site, source, spec } = written
+  const quota = world.quotas.get(spec.project ?? 'default')
+  await checkFutureQuota(world, written, [])
   try {
     return await rehearse(world, ask())
   } catch (error) {
@@ -455,4 +489,27 @@ async function dryRun<T>(
     if (what === 'vm' && spec.dependsOn.includes(name)) mistake(source, ['dependsOn'], message)
     throw error
   }
+}
+
+/**
+ * Checks a VM against the quota of a project that these files have yet to create, and that no site can check.
+ * @param earlier The project's VMs that would be created at the same site before.
+ */
+async function checkFutureQuota(
+  world: World,
+  { source, spec }: Written,
+  earlier: readonly NewSpec[],
+): Promise<void> {
+  const project = spec.project ?? 'default'
+  const quota = world.quotas.get(project)
+  if (quota === undefined || (await exists(world, 'project', project))) return
+  const needed = { cpus: 0, memoryMiB: 0, diskMiB: 0 }
+  for (const { cpus, disks, memoryMiB } of [...earlier, spec]) {
+    needed.cpus += cpus
+    needed.memoryMiB += memoryMiB
+    for (const { sizeMiB = 0 } of disks) needed.diskMiB += sizeMiB
+  }
+  const why = `is more than ${earlier.length > 0 ? 'the other VMs leave of ' : ''}the quota of project ${project}`
+  for (const key of ['cpus', 'memoryMiB', 'diskMiB'] as const)
+    if (needed[key] > (quota[key] ?? Infinity)) mistake(source, [key === 'diskMiB' ? 'disks' : key], why)
 }

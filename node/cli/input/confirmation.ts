@@ -14,6 +14,12 @@ export const YES_AT_TERMINAL = {
 } as const
 export const DRY_RUN = { flags: '--dry-run', summary: 'show what would be done, without doing it' } as const
 
+/** Says that a dry run without --force has assumed that flag, as it assumes --yes. Such a dry run shows the losses first. */
+export function noteAssumedForce(session: Session): void {
+  if (!session.has('force'))
+    session.warn(['the real command is refused without --force, which this dry run assumes'])
+}
+
 /**
  * Asks for confirmation, and returns false if the operator declines. A dry run needs no confirmation.
  * @throws GodwitError USAGE without a terminal and without `--yes`.

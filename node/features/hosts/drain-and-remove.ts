@@ -43,6 +43,7 @@ import { refusal } from '../../state/volumes.ts'
 import { ASK_MS, findListed, findStored, INVENTORY, type Listed, NAMED_MAX } from './inventory.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import { findStolen, showTheft } from './stolen.ts'
+import { hasVoteHeir, NO_HEIR } from '../mesh/vote-heirs.ts'
 import { findWitnessed } from '../mesh/site-witness.ts'
 import type { Context, Handlers } from './context.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
@@ -68,7 +69,11 @@ export const DRAIN_AND_REMOVE = {
       refuse({ code: 'USAGE', why: `--to ${moveTo}: the VMs are to leave ${peer.name}` })
     if (dryRun) {
       yield* rehearseDrain(context, peer, !undo)
-      return yield* showHeld(context, peer)
+      const groups = undo ? [] : yield* findStuckVotes(context, peer)
+      return {
+        ...(yield* showHeld(context, peer)),
+        ...(groups.length > 0 && { keepsVotes: { groups, why: NO_HEIR } }),
+      }
     }
     if (handOver) {
       yield* waitForHandOver(context, peer, 'drain')
@@ -101,6 +106,9 @@ export const DRAIN_AND_REMOVE = {
       return yield* endMesh(context, peer, listed, { dryRun, force })
     if (!force) checkUnused(context, peer, listed)
     if (!force) yield* checkVotes(context, peer)
+    // The real removal waits for an heir instead, because another peer may be leaving or starting right now.
+    const stuck = dryRun && !force ? yield* findStuckVotes(context, peer) : []
+    if (stuck.length > 0) refuse(votesHeld(context, peer, stuck, NO_HEIR))
     const ending = { orphans: listed.vms.length, idle: !force, stolenMs, labels: listed.labels }
     if (dryRun) yield* changeMesh(context, removalOf(context, peer, ending), dryRun)
     const witnessed = yield* findWitnessed(context, peer)
@@ -213,6 +221,14 @@ function* findVotes(context: Context, peer: FoundPeer): Routine<string[]> {
   const hasOthers = Object.keys(state.peers).some((other) => other !== peer.id && isTrusted(state, other))
   const groups = yield* findGroups(context, peer, 'votes')
   return groups.filter((group) => group !== 'mesh' || hasOthers)
+}
+
+/** Returns the groups in which a peer votes, and in which no other peer could take over that vote at present. */
+function* findStuckVotes(context: Context, peer: FoundPeer): Routine<string[]> {
+  const lacksHeir = (group: string): boolean =>
+    !hasVoteHeir(context, [peer.id], group === 'mesh' ? undefined : peer.siteId)
+  const mayBeStuck = lacksHeir('mesh') || (hasNeighbours(context, peer) && lacksHeir('site'))
+  return mayBeStuck ? (yield* findVotes(context, peer)).filter(lacksHeir) : []
 }
 
 /**

@@ -17,6 +17,7 @@ import { findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import { votesOf } from './raft-handlers.ts'
 import { showLimits } from './show.ts'
+import { hasVoteHeir, NO_HEIR } from './vote-heirs.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
@@ -31,10 +32,15 @@ export const SITE_RIGHTS_HANDLERS = {
     const site = yield* findSubject(context, 'site limit', name)
     const loses = site === undefined ? [] : lossesOf(context, site)
     yield* changeMesh(context, { kind: 'site-limit', ...(site && { site: site.id }) }, dryRun)
-    if (dryRun) return { ...changeOf(context, site), loses }
+    const voters = (): string[] => votersAt(context, site?.id ?? '')
+    if (dryRun) {
+      const hosts = peersOfSite(context.agreement.mesh.state, site?.id ?? '')
+      if (voters().length > 0 && !hasVoteHeir(context, hosts))
+        refuse({ code: 'VOTES_HELD', peer: voters().join(', '), groups: ['mesh'], why: NO_HEIR })
+      return { ...changeOf(context, site), loses }
+    }
     yield* tryToCatchUp(context, 'mesh')
     context.ports.events.record('site-rights', { site: site?.name ?? NEW_SITES, change: 'limited' })
-    const voters = (): string[] => votersAt(context, site?.id ?? '')
     if (!(yield* poll(HAND_OFF_MS, () => voters().length === 0, POLL_MS))) {
       const why = `the site is limited, but no trusted peer took them over in ${HAND_OFF_MS / 1_000} s`
       refuse({ code: 'VOTES_HELD', peer: voters().join(', '), groups: ['mesh'], why })

@@ -16,6 +16,7 @@ import type { HostFacts } from '../../observation/history/host-facts.ts'
 import { deletedUnder, type SiteState } from '../../state/site.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import { termsFor } from '../placement/terms.ts'
+import { siteAfter } from '../placement/earlier-steps.ts'
 import { choose } from '../placement/choice.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
@@ -47,16 +48,18 @@ export const DESTINATION_CHECKS = {
     yield* catchUpIfDraining(context, host)
     const learnt = yield* learnHosts(context, specOf(params).placement)
     const { site } = context.agreement
-    const { state } = site
+    // A member of the VM's `together` group counts as a follower, also if its own step came earlier.
+    const earlier = params.earlier?.filter(({ id }) => id !== vm && !followers.some((each) => each.id === id))
+    const state = siteAfter(site.state, earlier)
     // The destination refuses a pinned VM too, because a source of an older release does not check for pinning.
     refuseIf(whyPinned(params))
     refuseIf(site.lacks(levelOfSpec(specOf(params))))
     refuseIf(whyNotBrought(state, vm, params))
-    refuseIf(groupOverQuota(site, params))
+    refuseIf(groupOverQuota({ level: site.level, state }, params))
     const why = whyNotHere(state, params)
     if (why !== undefined) refuse(refusedMove(name, { host: context.config.identity.siteName, why }))
 
-    const hosts = withFreePorts(context, reachableHosts(context, learnt, vm), { id: vm, spec })
+    const hosts = withFreePorts(context, reachableHosts(context, learnt, vm, state), { id: vm, spec }, state)
     const request = { ...requestOf(params), id: vm, isMove: true, isHostNamed: host !== null }
     const terms = host === null ? yield* termsFor(context, request, hosts, false) : {}
     const given: Circumstances = {
@@ -115,7 +118,7 @@ export const DESTINATION_CHECKS = {
  * arrives only in part would break its rule.
  */
 function groupOverQuota(
-  { level, state }: Context['agreement']['site'],
+  { level, state }: Pick<Context['agreement']['site'], 'level' | 'state'>,
   { followers = [], ...first }: Params<'move.check'>,
 ): Failure | undefined {
   if (state.vms[first.vm] !== undefined) return undefined

@@ -27,11 +27,12 @@ import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { connectedOf, findTarget, nameOfPeer } from '../../toolkit/lookup.ts'
-import type { Params } from '../../rpc/operations.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { guestOf } from '../vms/access.ts'
 import type { Call } from '../../rpc/call.ts'
 import { catchUpIfDraining } from '../placement/drained.ts'
+import { supposedOn } from '../placement/earlier-steps.ts'
 import { chooseDestination } from './move-away.ts'
 import { withCheapestWindow } from './prices.ts'
 import { checkSecretsAt } from '../vms/secrets.ts'
@@ -131,7 +132,7 @@ export function beginAgain(
   return 'begun'
 }
 
-function* forecastMove(context: Context, call: Call<Params<'vm.forecast'>>): Routine<MoveForecast> {
+function* forecastMove(context: Context, call: Call<Params<'vm.forecast'>>): Routine<Answer<'vm.forecast'>> {
   const vm = yield* atHost(context, call)
   if (isOfProgram(specOf(vm))) {
     yield* checkWorkloadMove(context, vm, call.params)
@@ -139,7 +140,9 @@ function* forecastMove(context: Context, call: Call<Params<'vm.forecast'>>): Rou
   }
   const params = withCheapestWindow(context, yield* withWayBack(context, vm, call.params))
   const to = yield* check(context, vm, params)
-  return yield* forecastTo(context, vm, params, to)
+  const made = yield* forecastTo(context, vm, params, to)
+  if (params.earlier === undefined || to.host === undefined) return made
+  return { ...made, ...supposedOn(to.host, asArriving(vm, params)) }
 }
 
 function* forecastTo(
@@ -298,7 +301,7 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
     if (site !== target.site && namesSigners(agreement.mesh.state, site))
       refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'the site names signers, so --to has to name it' })
     if (site !== target.site) refuseIf(lacksRole(context, 'vm move', 'operator', site))
-    const moving = { ...vm, name, spec, running, along: params.along }
+    const moving = { ...vm, name, spec, running, along: params.along, earlier: params.earlier }
     // A returning VM's old host is tried first, because it has the VM's old disks.
     const host = params.returns && wayBackTo(agreement.mesh.state, vm.id, site)?.host
     const isUsable = host !== undefined && connectedOf(context, site).includes(host)

@@ -24,7 +24,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { unasked } from '../older-peers/missing-checks.ts'
 import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
 import { roomiest } from './host/running-spec.ts'
-import type { Answer } from '../../rpc/operations.ts'
+import type { Answer, Params } from '../../rpc/operations.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import { followersOf } from './group-moves.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
@@ -42,11 +42,12 @@ export type Target = Partial<Answer<'move.check-host'>> & {
 
 /**
  * A VM that is about to move. `running` is the spec of the machine that a live move transfers, if it differs from
- * `spec`. `along` lists the other VMs of a dry run, as in `followersOf`.
+ * `spec`. `along` lists the other VMs of a dry run, as in `followersOf`, and `earlier` those that would have moved before.
  */
 type Moving = SiteVm & {
   readonly running: string | undefined
   readonly along?: readonly string[] | undefined
+  readonly earlier?: Params<'vm.forecast'>['earlier']
 }
 
 /**
@@ -80,7 +81,7 @@ type Choice = { readonly chosen?: PeerId; readonly outcome: Outcome<Target> }
 
 function* checkAtSite(context: Context, vm: Moving, to: Target): Routine<Choice> {
   const { agreement, config } = context
-  const { id, name, spec, running, epoch, disks, host: from } = vm
+  const { id, name, spec, running, epoch, disks, earlier = [], host: from } = vm
   const there = connectedOf(context, to.site)
   const isOwnSite = to.site === config.identity.site
   if (!isOwnSite) refuseIf(whyNotTakenAlong(agreement.site.state, vm))
@@ -96,6 +97,7 @@ function* checkAtSite(context: Context, vm: Moving, to: Target): Routine<Choice>
     bytes: disks.reduce((sum, disk) => sum + disk.bytes, 0),
     from,
     ...(!isOwnSite && withDiskSize(agreement.mesh.state, vm)),
+    ...(earlier.length > 0 && { earlier }),
   }
   const followers = yield* followersOf(context, vm, to.site, vm.along ?? [])
   const group = followers.length > 0 && { followers }

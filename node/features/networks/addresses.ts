@@ -8,6 +8,7 @@ import { newUlid, type VmId } from '../../../protocols/ids.ts'
 import { ADDRESSES_OF_VM_MAX } from '../../../protocols/limits.ts'
 import type { IssuedAddress } from '../../../protocols/networks.ts'
 import { failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { firstDefined } from '../../base/collections.ts'
 import { attempt, poll, type Routine } from '../../base/routine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import {
@@ -138,9 +139,7 @@ export const completeAddresses = (context: Context, vm: Vm): Routine<unknown> =>
 /** Returns why the VM's NICs could not get addresses, without issuing any. */
 export function whyNoAddresses(context: Context, vm: Vm): Failure | undefined {
   const { mesh, site } = context.agreement
-  return unaddressed(mesh.state, site.state, vm)
-    .map((name) => nextIssue(context, name))
-    .find((next) => !next.ok)?.failure
+  return firstDefined(unaddressed(mesh.state, site.state, vm), (name) => whyNoAddress(context, name))
 }
 
 export const networksIn = (vm: { readonly spec: string }): string[] =>
@@ -158,6 +157,12 @@ export const unaddressed = (mesh: MeshState, site: SiteState, vm: Vm): string[] 
     const isReturned = (network.returned[held.address] ?? 0) >= held.serial
     return held.network !== network.id || isReturned || isReleased(site.pool, held)
   })
+
+/** Returns why this site cannot issue an address of a network now. */
+export function whyNoAddress(context: Context, network: string): Failure | undefined {
+  const next = nextIssue(context, network)
+  return next.ok ? undefined : next.failure
+}
 
 function nextIssue(context: Context, name: string): Outcome<Issue> {
   const { agreement, config } = context

@@ -2,7 +2,7 @@
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { gatewayOf, type IssuedAddress, NETWORK_MTU } from '../../../protocols/networks.ts'
-import { must, refuse } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import { verdict } from '../../drivers/network/verdict.ts'
@@ -19,7 +19,7 @@ import {
 } from '../../state/network-entries.ts'
 import type { MeshNetwork } from '../../state/networks.ts'
 import { findPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { issueAddress, releaseAddresses } from './addresses.ts'
+import { issueAddress, releaseAddresses, whyNoAddress } from './addresses.ts'
 import { askHost, type Change, commit, currentNetwork, rehearse } from './changes.ts'
 import { endpointOf, entryHost, hostForLaptops } from './entry-hosts.ts'
 import { tagsOf, targetsOf } from './routing/ways-in.ts'
@@ -131,6 +131,7 @@ function* open(context: Context, terms: ChangeOptions, host: PeerId, way: Openin
   const holders = new Map<Held, string>()
   if (held !== undefined) holders.set(held, host)
   if (way.kind === 'laptop') holders.set(way.laptop, way.laptop.key)
+  if (dryRun && holders.size > 0) refuseIf(whyNoAddress(context, network.name))
   const addresses: IssuedAddress[] = []
   try {
     for (const [holder, id] of dryRun ? [] : holders) {

@@ -19,8 +19,12 @@ import { whyNotServing } from '../../observation/host-status.ts'
  * Returns the site's hosts, with unreachable hosts marked as unavailable. `vm` is the VM that is being placed, as in
  * `hostsOf`.
  */
-export const reachableHosts = (context: Context, learnt?: AbilitiesByHost, vm?: VmId): Host[] =>
-  asSeen(context, hostsOf(logsOf(context.agreement), vm), learnt)
+export const reachableHosts = (
+  context: Context,
+  learnt?: AbilitiesByHost,
+  vm?: VmId,
+  site = context.agreement.site.state,
+): Host[] => asSeen(context, hostsOf({ ...logsOf(context.agreement), site }, vm), learnt)
 
 /**
  * Returns the site's hosts with no committed resources and no `vms`. That is enough for checking placement rules, and
@@ -62,9 +66,10 @@ export const withFreePorts = (
   { agreement }: Pick<Context, 'agreement'>,
   hosts: readonly Host[],
   vm: { readonly id?: VmId; readonly spec: string },
+  site = agreement.site.state,
 ): Host[] => {
   if (portsOf(vm).length === 0) return [...hosts]
-  const placed = Map.groupBy(Object.values(agreement.site.state.vms), ({ host }) => host)
+  const placed = Map.groupBy(Object.values(site.vms), ({ host }) => host)
   return hosts.map((host) => {
     const taken = host.available ? whyPortTaken(vm, host.id, placed.get(host.id) ?? []) : undefined
     return taken === undefined ? host : { ...host, available: false, ...taken }

@@ -5,7 +5,7 @@ import type { Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { basedOn } from '../../state/basis.ts'
 import { nearTo, whyNoReplicas } from '../../state/replica-targets.ts'
-import { proposeSite, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
+import { changeSite, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
 import { merge } from '../../vm/changed-spec.ts'
 import { isSynchronous, whyMisread } from '../../vm/protection.ts'
 import { hasHour } from '../../vm/spec-levels.ts'
@@ -41,9 +41,13 @@ function* changeRule(
   refuseIf(whyNoReplicas(agreement.mesh.state, place, rule, siteRule(before)))
   refuseIf(whyCopiesStay(agreement.site.state, rule))
   const text = JSON.stringify(rule)
-  if (!dryRun && text !== (before ?? '{}')) {
+  if (text !== (before ?? '{}')) {
     const stored = text !== '{}' && { protect: text }
-    yield* proposeSite(context, { kind: 'site-protect', ...stored, ...basedOn(agreement.site, before) })
+    yield* changeSite(
+      context,
+      { kind: 'site-protect', ...stored, ...basedOn(agreement.site, before) },
+      dryRun === true,
+    )
   }
   return { ...rule, site: config.identity.siteName }
 }

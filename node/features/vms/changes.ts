@@ -6,9 +6,11 @@ import type { VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine, sleep } from '../../base/routine.ts'
 import { hostsOf, logsOf, requestOf } from '../../placement/hosts.ts'
+import { siteAfter, supposedOn } from '../placement/earlier-steps.ts'
 import { whyNotStay } from '../../placement/place.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { basedOn } from '../../state/basis.ts'
+import { noRoom } from '../../state/capacity.ts'
 import { missingDependency, renamedInDependents } from '../../state/dependencies.ts'
 import type { Ticket } from '../../state/queue.ts'
 import { overQuota } from '../../state/quotas.ts'
@@ -262,7 +264,9 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   const before = namedSpecOf(vm)
   const spec = nextSpec(context, vm, learnt, params)
   const text = writeSpec(notingRename(id, before, spec))
-  refuseIf(whyLocked(agreement.site.state, vm, spec) ?? siteRefuses(context, vm, text))
+  const earlier = params.dryRun ? params.earlier : undefined
+  const site = siteAfter(agreement.site.state, earlier)
+  refuseIf(whyLocked(agreement.site.state, vm, spec) ?? siteRefuses(context, vm, text, site))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state, wanted } = showVm(context, vm)
   if (spec.barred !== undefined && atOnce.includes('barred') && (state !== 'stopped' || wanted !== 'stopped'))
@@ -292,7 +296,7 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
     ...(warnings.length > 0 && { warnings }),
   }
   if (!hasChanges(answer)) return { answer }
-  refuseIf(hostRefuses(context, vm, text, learnt.abilities))
+  refuseIf(hostRefuses(context, vm, text, learnt.abilities, site))
   const missing = missingDependency(agreement.site.state, { spec: text }, vm)
   if (missing !== undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: missing })
   const isRenamed = spec.name !== vm.name
@@ -313,10 +317,18 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   refuseIf(agreement.site.lacks(isAsked ? RENAMED_DEPENDENCIES : CHANGED_SPECS))
   if (vm.move !== undefined) must(busy(vm))
   refuseIf(nameTaken(agreement.site.state, id, spec.name))
-  return { answer }
+  const { [id]: _, ...vms } = site.vms
+  if (Object.hasOwn(site.hosts, vm.host)) refuseIf(noRoom({ ...site, vms }, vm.host, next))
+  return { answer: { ...answer, ...(earlier && supposedOn(vm.host, next)) } }
 }
 
-export function siteRefuses(context: Context, vm: SiteVm, text: string): Failure | undefined {
+/** @param supposed The state in which the quota is counted. */
+export function siteRefuses(
+  context: Context,
+  vm: SiteVm,
+  text: string,
+  supposed = context.agreement.site.state,
+): Failure | undefined {
   const { agreement, config } = context
   const { mesh, site } = agreement
   const before = specOf(vm)
@@ -326,7 +338,7 @@ export function siteRefuses(context: Context, vm: SiteVm, text: string): Failure
     site.lacks(levelOfSpec(spec)) ??
     (saysWhatItInherits(spec.protect) ? whyNotInherited(context) : undefined) ??
     whyNotHeld(site.state, vm.id, { spec: text }) ??
-    overQuota(site.state, { ...vm, spec: text }, site.level) ??
+    overQuota(supposed, { ...vm, spec: text }, site.level) ??
     whyNoReplicas(
       mesh.state,
       place,
@@ -348,9 +360,10 @@ export function hostRefuses(
   vm: SiteVm,
   text: string,
   told?: Learnt['abilities'],
+  site = context.agreement.site.state,
 ): Failure | undefined {
   const spec = specOf({ spec: text })
-  const host = hostsOf(logsOf(context.agreement), vm.id).find((each) => each.id === vm.host)
+  const host = hostsOf({ ...logsOf(context.agreement), site }, vm.id).find((each) => each.id === vm.host)
   const abilities = told?.get(vm.host) ?? context.observation.sample(vm.host)?.sample.abilities
   // The host's abilities are checked only if the VM's hardware changes.
   const published = (abilities ?? told) &&

@@ -42,6 +42,7 @@ import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-
 import { allVersions } from '../images/store/versions.ts'
 import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { choose, forgetChoice } from '../placement/choice.ts'
+import { siteAfter, supposedOn } from '../placement/earlier-steps.ts'
 import { latestLayout, learnHosts } from '../placement/host-abilities.ts'
 import { placeWithinQuota } from '../placement/placement-quota.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
@@ -52,7 +53,7 @@ import { whyNoOtherSite, whyNotAutomatic } from './automatic-failover.ts'
 import { createElsewhere, siteAsked } from './create-away.ts'
 import { missingProtection, specWarnings } from './spec-warnings.ts'
 import { saysWhatItInherits } from '../../vm/rule-kinds.ts'
-import { wasRenamedFrom } from '../../vm/applied-spec.ts'
+import { refusedAsRenamed, wasRenamedFrom } from '../../vm/applied-spec.ts'
 import { extendedRule, whyNotInherited } from './own-rule.ts'
 import type { Context, Handlers } from './context.ts'
 import { driverOf, isContainer, QEMU } from '../../vm/runtimes.ts'
@@ -81,6 +82,7 @@ type Order = {
   readonly start: boolean
   readonly early?: boolean | undefined
   readonly dryRun?: boolean
+  readonly earlier?: Params<'vm.create'>['earlier']
   readonly queued?: Ticket | undefined
 }
 
@@ -144,6 +146,7 @@ export function* createNew(
   {
     awaited,
     dryRun,
+    earlier,
     early,
     extendsRule,
     host,
@@ -177,6 +180,7 @@ export function* createNew(
   return yield* create(context, {
     id,
     dryRun,
+    ...(dryRun && { earlier }),
     early,
     mayUseReserve,
     queued,
@@ -194,7 +198,10 @@ function* create(context: Context, order: Order): Routine<Created> {
   const { nics, placement } = order.spec([])
   const needsBridge = nics.some(({ kind }) => kind === 'bridge')
   const abilities = yield* learnHosts(context, placement, needsBridge)
-  const reachable = reachableHosts(context, abilities).filter(({ id }) => id === (order.required ?? id))
+  const site = siteAfter(agreement.site.state, order.earlier)
+  const reachable = reachableHosts(context, abilities, undefined, site).filter(
+    ({ id }) => id === (order.required ?? id),
+  )
   const spec = order.spec(reachable)
   // Sealed secrets need the feature level FLEETS. A host of an older release would give the guest the placeholders in
   // place of the values.
@@ -209,12 +216,12 @@ function* create(context: Context, order: Order): Routine<Created> {
       code: 'USAGE',
       why: `the spec bars ${spec.name} from starting: remove its key barred, or add --no-start`,
     })
-  const hosts = order.start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }) : reachable
+  const hosts = order.start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }, site) : reachable
   const userData = withholds(agreement) ? userDataIn(spec) : undefined
   const vm = newVm(context, order, userData === undefined ? spec : withoutUserData(spec))
   const { id, name } = vm
   const { level, state } = agreement.site
-  if (replaces === undefined) refuseIf(overQuota(state, vm, level))
+  if (replaces === undefined) refuseIf(overQuota(site, vm, level))
 
   const { host, isAsleep } = yield* chooseHost(context, order, vm, hosts)
   const created = { id, name, host: nameOfPeer(context, host), epoch: '1.1' }
@@ -246,7 +253,7 @@ function* create(context: Context, order: Order): Routine<Created> {
       refuseIf(whyNoAddresses(context, vm))
       // The log's remaining check is called directly. A rehearsal would parse every spec of a large site again.
       refuseIf(full(state))
-      return answer
+      return { ...answer, ...(order.earlier && supposedOn(host, { ...vm, wanted: entry.wanted })) }
     }
     if (userData !== undefined) yield* ask(context, host, 'user-data.keep', { name: id, userData })
     if (replaces === undefined) yield* context.moves.siteTies.join(vm, commit())
@@ -399,12 +406,5 @@ function whyRenamed({ agreement, config }: Context, name: string): Failure | und
   const vm = Object.values(agreement.site.state.vms).find(
     (each) => !each.deleting && wasRenamedFrom(each.id, specOf(each), name),
   )
-  const place = `${config.identity.siteName}/${vm?.name}`
-  return (
-    vm && {
-      code: 'USAGE',
-      why: `the VM that a file has made as ${name} was renamed to ${vm.name}`,
-      next: `write ${vm.name} into its file and apply that, or godwit vm rename ${place} ${name}`,
-    }
-  )
+  return vm && refusedAsRenamed(name, { name: vm.name, site: config.identity.siteName })
 }

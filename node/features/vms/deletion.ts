@@ -52,7 +52,8 @@ export const VM_DELETION = {
     // A forced deletion first cancels the VM's move, which a rehearsal cannot do.
     if (!force || vm.move === undefined)
       yield* changeSite(context, { kind: 'vm-delete', vm: vm.id, ...(force && { force }) }, true)
-    return { id: vm.id, name: vm.name }
+    const waits = !force && isHostLost(context, vm.host) && namingPeers(context, { waitsFor: vm.host })
+    return { id: vm.id, name: vm.name, ...waits }
   },
 } satisfies Handlers
 

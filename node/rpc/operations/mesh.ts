@@ -110,6 +110,10 @@ export const MESH = {
         .array(z.string())
         .optional()
         .describe('of a dry run: free volumes whose data is on the peer'),
+      keepsVotes: z
+        .object({ groups: z.array(z.string()), why: z.string() })
+        .optional()
+        .describe('of a dry run: the groups in which no other peer can take over its vote'),
     }),
     kind: 'peer',
     changes: true,

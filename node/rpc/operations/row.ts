@@ -1,6 +1,14 @@
 /** The form of an operation's row, and the parameters that several operations share. */
 import { z } from 'zod'
-import { CHECK_LENGTH_MAX, CHECKS_MAX, DISKS_MAX, SOURCES_MAX } from '../../../protocols/limits.ts'
+import {
+  CHECK_LENGTH_MAX,
+  CHECKS_MAX,
+  DISKS_MAX,
+  EARLIER_STEPS_MAX,
+  NAME_LENGTH_MAX,
+  SOURCES_MAX,
+  SPEC_BYTES_MAX,
+} from '../../../protocols/limits.ts'
 import { RATE_BYTES_PER_S_MAX, RATE_BYTES_PER_S_MIN } from '../../../protocols/rate/schedule.ts'
 import { isCheck } from '../../vm/check-text.ts'
 import type { GroupName } from '../../state/genesis.ts'
@@ -144,6 +152,24 @@ export const awaited = z
   .max(DISKS_MAX)
   .optional()
   .describe('images that the site lacks, and that a dry run takes as downloaded')
+
+const supposedVm = z.strictObject({
+  id: z.string().regex(VM_ID),
+  name: z.string().max(NAME_LENGTH_MAX),
+  spec: z.string().max(SPEC_BYTES_MAX),
+  host: z.string().max(64),
+  bytes: z.number().min(0),
+  wanted: z.enum(['running', 'stopped']),
+})
+export const earlier = z
+  .array(supposedVm)
+  .max(EARLIER_STEPS_MAX)
+  .optional()
+  .describe('of a dry run: the `supposed` of earlier answers, which count as placed')
+export const supposed = z
+  .object(supposedVm.shape)
+  .optional()
+  .describe('of a dry run with `earlier`: the VM as it would be placed')
 
 /** The type that each table of operations satisfies. */
 export type Rows = Record<string, Operation>

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { protectionInForce, ruleChange } from '../../vm/spec-protection.ts'
 import { withSite } from '../views.ts'
-import { awaited, changesVm, flag, named, nothing, type Rows, ruleDryRun } from './row.ts'
+import { awaited, changesVm, earlier, flag, named, nothing, type Rows, ruleDryRun, supposed } from './row.ts'
 
 const abilities = z.object({
   machines: z.array(z.number()).describe('layouts of virtual machines'),
@@ -43,6 +43,7 @@ export const VM_MACHINE = {
         .describe('merge patch (RFC 7396) for the spec: null removes a key'),
       dryRun: flag,
       awaited,
+      earlier,
       sidecar: z.string().max(32).optional().describe('the sidecar that `newestImage` means'),
       newestImage: z
         .literal(true)
@@ -82,6 +83,7 @@ export const VM_MACHINE = {
       protect: protectionInForce
         .optional()
         .describe('of a dry run that changes `protect`: the rule that would be in force'),
+      supposed,
       withSite,
     }),
     kind: 'vm-changed',

@@ -5,6 +5,8 @@ import { newSpec, vmSpec } from '../../vm/spec-checks.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
 import { interfaceName } from '../../base/config/interface-name.ts'
 import {
+  earlier,
+  supposed,
   awaited,
   bwlimit,
   changesVm,
@@ -124,8 +126,9 @@ const siteMoves = {
 const forecast = {
   params: moveParams.extend({
     along: z.array(typedName).max(SITE_VMS_MAX).optional().describe('VMs that would move with it'),
+    earlier,
   }),
-  answer: moveForecast,
+  answer: moveForecast.extend({ supposed }),
   kind: 'move-forecast',
   changes: false,
   ...onVm,
@@ -197,6 +200,7 @@ export const VMS = {
       early,
       dryRun: flag,
       awaited,
+      earlier,
     }),
     answer: z.object({
       id: z.string(),
@@ -211,6 +215,7 @@ export const VMS = {
         .optional()
         .describe('images that its host fetches from other sites'),
       choice: choiceView.optional(),
+      supposed,
     }),
     kind: 'vm-placement',
     changes: true,
@@ -232,7 +237,15 @@ export const VMS = {
   },
   'vm.delete.plan': {
     params: named.extend({ force: flag }),
-    answer: z.object({ id: z.string(), name: z.string() }),
+    answer: z.object({
+      id: z.string(),
+      name: z.string(),
+      waitsFor: z
+        .string()
+        .optional()
+        .describe('the unreachable host that would delete the VM when it is back'),
+      withSite,
+    }),
     kind: 'vm-deleted',
     changes: false,
     ...onVm,

@@ -141,9 +141,13 @@ test('peer drain names the VMs that stay', async (t) => {
   const { asked, err } = await type(t, ['peer', 'drain', 'crane'])
   t.deepEqual(asked as unknown[], [
     { method: 'peer.drain', params: { name: 'crane', undo: false, dryRun: false } },
+    { method: 'peer.drain', params: { name: '12D3KooWHarbour1', undo: false, dryRun: true } },
     { method: 'vm.list', params: { whole: true } },
   ])
-  t.regex(err, /crane still has web.*\. To empty it: godwit peer drain harbour\/crane --move-vms/)
+  t.regex(
+    err,
+    /crane gets no new VMs, but still has web.*\. To empty it: godwit peer drain harbour\/crane --move-vms/,
+  )
 })
 
 test('raft transfer needs --to', async (t) => {

@@ -412,6 +412,7 @@ const REPLIES: Replies = {
   'vm.list': [vmView, stoppedVm],
   'vm.show': { vm: vmView, spec },
   'vm.user-data': { userData: '#cloud-config\npassword: x' },
+  'vm.delete.plan': { id: vmView.id, name: 'web' },
   'vm.create': { id: vmView.id, name: 'web', host: 'crane', epoch: '1.1' },
   'host.abilities': { latest: 3 },
   'vm.start': vmView,

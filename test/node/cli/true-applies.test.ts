@@ -1,6 +1,8 @@
 /** `apply` says "unchanged" only if the VM is as its file says. */
 import test from 'ava'
+import { ABILITIES } from '../../pairs/simulated.ts'
 import { Shops } from '../../simulations/shops.ts'
+import { TypedMesh } from '../typed-mesh.ts'
 
 const app = (name: string, version: number): string => `vm: ${name}
 memory: 64
@@ -49,3 +51,36 @@ test.serial('apply does not create a VM again that was renamed', async (t) => {
     t.regex(await type('apply -f -', app('app', 1)), /created/)
   })
 })
+
+test.serial('a secret that cannot be read stops apply and its dry run before anything changes', async (t) => {
+  const shops = new Shops(t, 1)
+  await shops.play(async () => {
+    const type = deskOf(shops)
+    await type('apply -f -', app('app', 1))
+    const missing = `project: shop\n---\n${app('app', 2).replace('env: PAY', 'env: UNSET')}`
+    for (const line of ['apply -f - --dry-run', 'apply -f -'])
+      t.regex(await type(line, missing, 2), /secret pay .* the variable is not set/)
+    t.notRegex(await type('project list'), /shop/)
+    const before = await type('vm show app --user-data')
+    await type('apply -f - --dry-run', app('app', 2))
+    t.is(await type('vm show app --user-data'), before)
+  })
+})
+
+for (const site of ['site: aa\n', ''])
+  test(`apply does not create a VM again that was renamed and moved, ${site ? 'with' : 'without'} a site`, async (t) => {
+    const mesh = new TypedMesh()
+    for (const host of mesh.cluster.hosts) host.abilities = ABILITIES
+    mesh.run(30_000)
+    const apply = (name: string, exit = 0) =>
+      mesh.type('apply -f -', 'aa-1', exit, `vm: ${name}\n${site}memory: 64\ndisks: [{ image: base }]\n`)
+    await apply('web')
+    await mesh.type('vm rename web old')
+    await mesh.type('vm move old --to bb')
+    t.regex(await apply('web', 2), /has made as web was renamed to old/)
+    mesh.run(30_000)
+    t.regex(await apply('web', 2), /was renamed to old[^]*vm rename bb\/old web/)
+    t.regex(await apply('db'), /1 created/)
+    t.notRegex(await apply('old'), /created/)
+    t.is(mesh.guests().length, 2)
+  })

@@ -7,6 +7,7 @@ import { type Outcome, refuse } from '../../../../protocols/outcome.ts'
 import type { VmRecovery } from '../../../rpc/operations/lost-site.ts'
 import type { Job, JobResult } from '../../../toolkit/jobs/runner.ts'
 import { showVms } from '../../vms/list.ts'
+import { hopelessVms } from './hopeless-vms.ts'
 import type { Plan } from './plan.ts'
 import type { Context } from '../context.ts'
 
@@ -22,17 +23,14 @@ export class Report {
   readonly #result: Record<string, string> = {}
   readonly #failed = new Set<string>()
 
-  /**
-   * Begins the report with the VMs that the plan skips. A VM without a replica was not protected, so it is listed, but
-   * fails the job only if no VM can be recovered.
-   */
+  /** Begins the report with the VMs that the plan skips. */
   constructor(context: Context, job: Job, { view }: Plan) {
     this.#context = context
     this.#job = job
     this.#site = view.site
     this.#beganMs = context.ports.clock.nowMs()
     const shown = showVms(context)
-    const isHopeless = view.vms.every(({ state }) => state === 'impossible')
+    const hopeless = new Set(hopelessVms(view.vms))
     for (const vm of view.vms) {
       const broken = shown.find(
         ({ id, state, wanted }) => id === vm.id && state === 'failed' && wanted === 'running',
@@ -43,8 +41,7 @@ export class Report {
           broken ? 'failed' : 'ok',
           `was recovered before${broken ? `, and does not start: ${broken.why}` : ''}`,
         )
-      if (vm.state === 'impossible')
-        this.#set(vm, vm.point !== null || isHopeless ? 'failed' : 'left', vm.why)
+      if (vm.state === 'impossible') this.#set(vm, hopeless.has(vm) ? 'failed' : 'left', vm.why)
     }
   }
 
