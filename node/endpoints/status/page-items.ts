@@ -9,7 +9,7 @@ import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { copyFaultOf, describeCopy } from '../../vm/copy-advice.ts'
 import { describeSiteFailover } from '../../vm/site-failover.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
-import { replicaAt } from '../../vm/loss.ts'
+import { describeLoss, type Loss, replicaAt } from '../../vm/loss.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 
 export const pick = <T, K extends keyof T>(item: T, ...keys: K[]): Pick<T, K> =>
@@ -74,11 +74,17 @@ export const hostOf = (peer: PeerView) => ({
 export const reportTime = (ageMs: number, nowMs: number): string =>
   new Date(Math.round((nowMs - ageMs) / 10_000) * 10_000).toISOString()
 
+/** Words a loss. The page puts the time `since` in place of the ellipsis, so that the item does not change every second. */
+const lossOf = (loss: Loss) => ({
+  text: describeLoss(loss, 0, () => '…'),
+  ...(loss.kind === 'since' && { since: loss.at }),
+})
+
 export const vmOf = (vm: VmView, nowMs: number) => ({
   ...pick(vm, 'id', 'name', 'site', 'host', 'wanted', 'state', 'why', 'job'),
   ...sizeOf(vm),
   ...(replicaAt(vm.loss) !== undefined && { safeAt: replicaAt(vm.loss) }),
-  ...(vm.loss && { loss: vm.loss }),
+  ...(vm.loss && { loss: { host: lossOf(vm.loss.host), site: lossOf(vm.loss.site) } }),
   ...(vm.incomplete && { incomplete: describeIncomplete(vm.incomplete) }),
   ...(vm.health && { health: vm.health.state }),
   ...(vm.unprotected && { unprotected: vm.unprotected.kind }),

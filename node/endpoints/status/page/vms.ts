@@ -2,7 +2,6 @@
  * Renders the table of VMs, grouped by site or sorted by another column. With more than FEW VMs the sites are
  * collapsed, and show only the VMs that need attention.
  */
-import { describeLoss } from '../../../vm/loss.ts'
 import type { Look, PageData, Site, Vm } from './data.ts'
 import { html, type Markup, name } from './markup.ts'
 import { many, size, span } from './phrases.ts'
@@ -179,7 +178,9 @@ function safetyOf({ asOf }: PageData, { incomplete, safeAt, unprotected }: Vm): 
 
 function lossOf({ asOf }: PageData, { loss }: Vm): Markup | '' {
   if (loss === undefined) return ''
-  const [host, site] = [loss.host, loss.site].map((each) => describeLoss(each, Date.parse(asOf), span))
+  const [host, site] = [loss.host, loss.site].map(({ since, text }) =>
+    since === undefined ? text : text.replace('…', span(Math.max(0, Date.parse(asOf) - Date.parse(since)))),
+  )
   const text =
     host === site ? `${host} with its host or site` : `${host} with its host, ${site} with its site`
   return html`<br /><small class="text soft">would lose ${text}</small>`

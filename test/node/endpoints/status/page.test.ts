@@ -114,3 +114,10 @@ test('links that lose packets, and the downtime that a move will have, are seen'
   const off = { ...data, jobs: data.jobs.map((job) => ({ ...job, phase: 'stopping' })) }
   t.regex(all(off).replaceAll('\u00a0', ' '), /down now<\/span\s*>, for about 9 s/)
 })
+
+test('a VM says what it would lose with its host and with its site', async (t) => {
+  const at = new Date(Date.now() - 120_000).toISOString()
+  const loss = { host: { kind: 'since', at, from: 'replica' }, site: { kind: 'whole' } } as const
+  const data = await pageOf({ vms: 1, change: (vm) => ({ ...vm, loss }) })
+  t.regex(all(data), /would lose the last 2.min of writes with its host, the whole VM with its site/)
+})
