@@ -318,7 +318,9 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   if (vm.move !== undefined) must(busy(vm))
   refuseIf(nameTaken(agreement.site.state, id, spec.name))
   const { [id]: _, ...vms } = site.vms
-  if (Object.hasOwn(site.hosts, vm.host)) refuseIf(noRoom({ ...site, vms }, vm.host, next))
+  // `apply`, which alone writes `applied`, first plans each document on its own, and another one may free the room.
+  const isPlanned = earlier === undefined && atOnce.includes('applied')
+  if (!isPlanned && Object.hasOwn(site.hosts, vm.host)) refuseIf(noRoom({ ...site, vms }, vm.host, next))
   return { answer: { ...answer, ...(earlier && supposedOn(vm.host, next)) } }
 }
 

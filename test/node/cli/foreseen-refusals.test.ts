@@ -63,6 +63,13 @@ test('a drain that leaves VMs names them', async (t) => {
   t.regex(await mesh.type('peer drain bb/bb-1'), /bb-1 gets no new VMs, but still has web\./)
 })
 
+test('apply gives a VM the room that an earlier document frees', async (t) => {
+  const mesh = new Sites(1, 1)
+  const apply = (...all: object[]) => mesh.both('apply -f - --yes', 0, documents(...all))
+  await apply(vmOf('x', '10GiB'), vmOf('y', '4GiB'))
+  t.regex(await apply(vmOf('x', '4GiB'), vmOf('y', '10GiB')), /2 to update/)
+})
+
 test('apply counts its earlier VMs against hosts, ports and quotas', async (t) => {
   const mesh = new Sites(1, 1)
   const apply = (exit: number, ...all: object[]) => mesh.both('apply -f - --yes', exit, documents(...all))
