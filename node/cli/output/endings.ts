@@ -93,7 +93,10 @@ export const ENDINGS: Readonly<Record<string, Ending>> = {
   apply: OWN,
   rebalance: OWN,
   run: VM_CREATED,
-  wait: instead<VmView>(({ name }, session) => `${name} is ${session.text('for')}`),
+  // The command says itself that a guest has booted, with its sign.
+  wait: instead<VmView>(({ name }, session) =>
+    session.text('for') === 'booted' ? undefined : `${name} is ${session.text('for')}`,
+  ),
 
   'site limit': RIGHTS,
   'site grant': RIGHTS,
