@@ -12,20 +12,20 @@ export const those =
 const vmIds = (request: Request): Set<unknown> => new Set(vmsOf(request).map(({ id }) => id))
 
 /**
- * Reduces `status` to the operator's VMs. The lists of problems name VMs of all projects and sites, so they are
- * removed. An empty list would wrongly say that all is well.
+ * Reduces `status` to the operator's scope. The handler has narrowed the problems already, and adds no notes about the
+ * whole mesh. An empty list is removed, because clients would say that all is well, although a fault outside the scope
+ * may still harm the operator's VMs.
  */
 export function status(request: Request, whole: Answer<'status'>): object {
-  const {
-    loopFailures: _loops,
-    problems: _problems,
-    rootGuests: _guests,
-    survival: _survival,
-    withoutCopy: _withoutCopy,
-    ...rest
-  } = whole
+  const { loopFailures: _loops, problems, rootGuests: _guests, ...rest } = whole
   const own = vmsOf(request)
-  return { ...rest, vms: own.length, vmsRunning: own.filter(({ state }) => state === 'running').length }
+  return {
+    ...rest,
+    ...(problems.length > 0 && { problems }),
+    cutOffFrom: whole.cutOffFrom.filter((site) => hasSite(request, { site })),
+    vms: own.length,
+    vmsRunning: own.filter(({ state }) => state === 'running').length,
+  }
 }
 
 export function events(request: Request, all: Answer<'events'>): Answer<'events'> {

@@ -92,7 +92,8 @@ const namedImage: Check<{ name: string }> = (request) => {
     deny(request, 'an id may be a disk of any VM', 'give the name of the image')
 }
 
-const ownUsage: Check<Params<'usage'>> = (request) => {
+/** Narrows a request to the operator's project and site, and refuses any other. */
+const ownScope: Check<Params<'status'>> = (request) => {
   const { params, rights } = request
   params.project ??= rights.project
   params.site ??= rights.site
@@ -128,7 +129,7 @@ export const RULES: readonly Rule[] = [
   // Presenting a signature needs no check, because the signed request follows and is checked itself.
   anyone(['signature.present'], [], UNSIGNED),
   anyone(['signer.list'], [], cut.those(hasSite)),
-  anyone(['status'], [], cut.status),
+  anyone(['status'], [ownScope], cut.status),
   anyone(['site.list'], [], (request, all) => all.filter(({ name }) => hasSite(request, { site: name }))),
   anyone(['peer.list'], [], cut.those(hasSite)),
   anyone(['vm.list'], [], cut.those(hasVm)),
@@ -162,7 +163,7 @@ export const RULES: readonly Rule[] = [
   anyone(['events.news'], [], (request, all) => ({ ...all, events: cut.events(request, all.events) })),
   anyone(['top'], [], cut.loads),
   anyone(['history'], [], cut.history),
-  anyone(['usage'], [ownUsage]),
+  anyone(['usage'], [ownScope]),
 
   ofVm(['vm.create', 'vm.import', 'spec.explain'], [vm.newVm, image.ofSpec]),
   ofVm(['vm.create-here'], [mesh.thisSite, vm.newHere], { signed: SIGNED['vm.create-here'] }),

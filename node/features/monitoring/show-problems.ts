@@ -29,10 +29,16 @@ import { survivalOf } from './problems/survival.ts'
 import { trustLines } from './problems/trust.ts'
 import { withoutCopyOf } from './problems/without-copy.ts'
 import { addRemedyFacts } from './remedy-facts.ts'
+import { problemsIn } from './scoped-problems.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const STATUS = {
-  *status(context) {
+  *status(context, { params: scope }) {
+    if ((scope.project ?? scope.site) !== undefined) {
+      // The facts for remedies are not fetched, because they come from the whole mesh.
+      const facts = yield* collectOwnFacts(context)
+      return { ...facts.status, problems: problemsIn(facts, scope) }
+    }
     const rooms = yield* findRooms(context)
     const known = yield* collectFacts(context)
     const survival = survivalOf(known, rooms)
@@ -50,10 +56,14 @@ export const STATUS = {
   },
 } satisfies Handlers
 
-function* collectFacts(context: Context): Routine<Known> {
+function* collectOwnFacts(context: Context): Routine<Known> {
   yield* refreshVms(context)
   const breaches = yield* findBreaches(context)
-  const known = knownTo(context, showStatus(context), breaches)
+  return knownTo(context, showStatus(context), breaches)
+}
+
+function* collectFacts(context: Context): Routine<Known> {
+  const known = yield* collectOwnFacts(context)
   const sharedPorts = findSharedPorts(networksOf(context.agreement.mesh.state), known.peers)
   const overdueTakeovers = findOverdueTakeovers(context.agreement.mesh.state, known, (vm) =>
     context.points.nameOf(vm),

@@ -36,7 +36,10 @@ const plainName = z
 
 export const MESH = {
   status: {
-    params: nothing,
+    params: z.strictObject({
+      project: plainName.optional().describe('only the problems of this project'),
+      site: plainName.optional().describe('only the problems of this site'),
+    }),
     answer: statusView,
     kind: 'status',
     changes: false,

@@ -235,3 +235,27 @@ test.serial('the log of a site refuses what its leader has let pass, but no fork
   t.is(codeOf(applySite(state, { kind: 'vm-spec', vm: id, name: 'new', spec: larger })), 'OVER_QUOTA')
   t.is(codeOf(applySite(state, { ...create, isFork: true })), 'ok')
 })
+
+test.serial('status tells a role the problems of its scope, and names nothing outside it', (t) => {
+  const OFFICE: Rights = { role: 'viewer', project: 'default' }
+  const problemsOf = (rights: Rights) => (must(ask(rights, 'status')) as Partial<Answer<'status'>>).problems
+  const titles = (rights: Rights): string => (problemsOf(rights) ?? []).map(({ title }) => title).join('; ')
+  t.is(problemsOf(SITE), undefined)
+  t.is(codeOf(ask(SITE, 'status', { site: 'aa' })), 'NOT_ALLOWED')
+
+  for (const name of ['aa/web', 'bb/till']) must(ask(ADMIN, 'vm.pause', { name }))
+  mesh.run(30_000)
+  t.regex(titles(ADMIN), /2 VMs are paused/)
+  t.is(titles(SITE), 'till at bb is paused')
+  t.is(titles(RETAIL), 'till at bb is paused')
+  t.is(titles(OFFICE), 'web at aa is paused')
+
+  mesh.cluster.network.cutSite('bb')
+  mesh.run(60_000)
+  for (const rights of [SITE, SHOP]) {
+    t.regex(titles(rights), /^Site bb is cut off/)
+    t.notRegex(JSON.stringify(problemsOf(rights)), /\b(aa|web)\b/)
+  }
+  t.is(titles(OFFICE), 'web at aa is paused')
+  t.deepEqual(must(ask({ role: 'viewer', site: 'aa' }, 'status')).cutOffFrom, [])
+})

@@ -32,6 +32,8 @@ import type { PauseReason } from '../../../drivers/guests.ts'
 import type { Cause } from '../../../../protocols/causes.ts'
 
 export type Known = {
+  /** Whether the sites, hosts and VMs are only those of one operator's scope. */
+  readonly isPartial?: true
   readonly nowMs: number
   readonly status: Omit<StatusView, 'problems'>
   readonly sites: readonly SiteView[]

@@ -119,7 +119,10 @@ export const SITE_ROWS = {
  * either site may be the one that is cut off.
  */
 export const isAlone = (known: Known): boolean =>
-  othersOf(known).length > 1 && othersOf(known).every(isOut) && updateOf(known, othersOf(known)) === undefined
+  !known.isPartial &&
+  othersOf(known).length > 1 &&
+  othersOf(known).every(isOut) &&
+  updateOf(known, othersOf(known)) === undefined
 
 /**
  * Returns the name of the fleet that was updating all these sites when they stopped answering. Returns `undefined`
@@ -175,6 +178,7 @@ function silenceText(known: Known, sites: Cases<SiteView>): string {
     peers === 1
       ? 'Its host does not answer'
       : `${peers === 2 ? 'Neither' : 'None'} of its ${peers} hosts answers`
+  if (known.isPartial) return `${hosts}.`
   if (othersOf(known).every(isOut))
     return `${hosts}. This host reaches no other site, so the fault may be there or in the line of ${known.status.site}.`
   return peers === 1 ? `${hosts}: it is off, or its line is down.` : `${hosts}: most likely its line.`
