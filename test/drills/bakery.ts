@@ -48,8 +48,15 @@ const STORY = [
   1,
 ]
 
-/** @returns What lets a command reach the peer `office-1`. The site `airport` is cut off. */
-export async function openBakery(): Promise<{ connect: NonNullable<Io['connect']>; close(): void }> {
+export type Bakery = {
+  /** Lets a command reach the peer `office-1`. */
+  readonly connect: NonNullable<Io['connect']>
+  readonly cluster: Cluster
+  close(): void
+}
+
+/** The site `airport` is cut off. */
+export async function openBakery(): Promise<Bakery> {
   const world = new World(1)
   const image = (seed: number) => simGuestImage({ seed, bytes: 64 * 1024, chunkBytes: 4_096, dataChunks: 2 })
   const cluster = new Cluster(world, {
@@ -79,6 +86,7 @@ export async function openBakery(): Promise<{ connect: NonNullable<Io['connect']
   const timer = setInterval(() => world.run(world.nowMs + STEP_MS), STEP_MS)
   const sent = <T>(value: T): T => JSON.parse(JSON.stringify(value ?? null)) as T
   return {
+    cluster,
     close: () => clearInterval(timer),
     connect: () =>
       ok({

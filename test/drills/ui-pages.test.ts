@@ -5,7 +5,7 @@ import type { Io } from '../../node/cli/invocation.ts'
 import { runCli } from '../../node/cli/program.ts'
 import { fakeIo, served } from '../node/cli/support.ts'
 import { madeMesh, repliesOf } from '../node/endpoints/status/made-mesh.ts'
-import { openBakery } from './bakery.ts'
+import { type Bakery, openBakery } from './bakery.ts'
 import { Browser } from './browser.ts'
 import { CTRL, Ui } from './ui.ts'
 
@@ -42,6 +42,7 @@ const PAGES: Record<string, readonly [string, ...string[]]> = {
 }
 
 const endings: (() => unknown)[] = []
+let bakery: Bakery
 let ui: Ui
 
 const test = (title: string, run: (t: ExecutionContext) => Promise<void>): void =>
@@ -59,6 +60,13 @@ function serveUi(given: Partial<Io>, ...flags: string[]): Promise<string> {
   })
 }
 
+/** Types a command in a terminal beside the console, and returns what it prints. */
+async function godwit(line: string): Promise<string> {
+  const io = fakeIo({ connect: bakery.connect, sleep, nowMs: Date.now })
+  if ((await runCli(line.split(' '), io)) !== 0) throw new Error(io.stderr)
+  return io.stdout
+}
+
 async function open(words: string, ...controls: string[]): Promise<void> {
   await ui.key('Escape')
   await ui.find(words)
@@ -67,7 +75,7 @@ async function open(words: string, ...controls: string[]): Promise<void> {
 
 ava.serial.before(async (t) => {
   t.timeout(LIMIT_MS)
-  const bakery = await openBakery()
+  bakery = await openBakery()
   endings.push(() => bakery.close())
   ui = new Ui(await Browser.open(), 15_000)
   await ui.visit(await serveUi({ connect: bakery.connect }))
@@ -246,8 +254,49 @@ test('a standby and a replica are ended and added again', async () => {
   await open('office/orders', 'Protection')
   await rule('End: Standby', {}, /at depot[^]*Standby\snone/, /Go on/)
   await rule('Edit: Replica', { replica: '' }, /Replica\snone/, /Go on/)
-  await rule('Add: Standby', { failover: 'automatic' }, /with automatic failover/)
-  await rule('Edit: Replica', { replica: 'harbour' }, /at harbour[^]*with automatic failover/)
+  await rule('Edit: Replica', { replica: 'depot', rpo: '10s' }, /at depot, late after 10s/)
+  await rule('Add: Standby', { failover: 'automatic' }, /late after 10s[^]*with automatic failover/)
+  await rule('Edit: Replica', { replica: 'harbour' }, /at harbour[^]*with automatic failover/, /Go on/)
+})
+
+test('an edit of replicas never drops a replica that was added meanwhile', async (t) => {
+  await godwit('vm protect office/webshop --replica harbour')
+  await open('office/webshop', 'Protection')
+  await ui.shows('[aria-label=Rules]', /at harbour/)
+  await ui.press('main', 'Edit: Replica (office/webshop)')
+  await godwit('vm protect office/webshop --replica harbour --replica depot')
+  await t.throwsAsync(ui.submit({ replica: 'harbour\nmarket' }), { message: /somebody has changed webshop/ })
+  t.regex(await godwit('vm protect office/webshop'), /depot/)
+})
+
+test('each host of another site shows the events that the command lists', async (t) => {
+  for (const host of ['depot/depot-1', 'depot/depot-2', 'harbour/harbour-1', 'harbour/harbour-2']) {
+    t.regex(await godwit(`events --peer ${host}`), new RegExp(host.split('/')[1] ?? ''))
+    await open(host)
+    await ui.shows('[aria-label=Events]', new RegExp(host))
+  }
+})
+
+test('a job of another site is shown as cancelled within seconds', async (t) => {
+  const { cluster } = bakery
+  const { disks } = cluster.host('market-1')
+  const prepare = disks.prepare.bind(disks)
+  const held: (() => void)[] = []
+  disks.prepare = (...terms) => void held.push(() => prepare(...terms))
+  await godwit('vm move harbour/cameras --to market --mode cold --detach')
+  await open('Jobs')
+  await ui.shows('[aria-label="Recent jobs of all sites"]', /Move cameras to market\s+running/)
+  await ui.shows('[aria-label="Running now"]', /Move cameras to market/)
+  // The command would wait for the end of the job, which the held disks may delay.
+  const cancelled = await new Promise((done) =>
+    cluster.ask(cluster.host('office-1'), 'job.cancel', { name: 'harbour/cameras' }, done),
+  )
+  t.like(cancelled, { ok: true })
+  disks.prepare = prepare
+  for (const release of held) release()
+  await ui.shows('[aria-label="Recent jobs of all sites"]', /Move cameras to market[^\t]*\s+cancelled/)
+  await ui.shows('[aria-label="Running now"]', /^(?![^]*Move cameras to market(?!: cancelled))/)
+  t.regex(await godwit('vm list'), /cameras +harbour/)
 })
 
 test('networks, volumes, witnesses, tokens and rollouts are changed', async (t) => {

@@ -167,6 +167,6 @@ test('the forms of an operator of a project stay within that project', async (t)
 test('an operator of a site sees that its host is down', async (t) => {
   await logIn('carl', '--site hill')
   await mesh.end(mesh.peers.find(({ name }) => name === 'mast') as Peer, 'SIGTERM')
-  await ui.shows('main', /No answer from hill\/mast/)
-  t.notRegex(await ui.textOf('main'), /All is well/)
+  await ui.shows('[aria-label=Problems]', /Site hill is cut off/)
+  t.notRegex(await ui.textOf('main'), /All is well|harbour|wiki/)
 })

@@ -20,6 +20,7 @@ const runRequest = z.strictObject({
       z.strictObject({
         command: z.enum(Object.keys(ACTIONS) as CommandName[]),
         values: z.record(z.string(), z.union([z.string(), z.boolean(), z.array(z.string())])),
+        basis: z.strictObject({ vm: z.string(), digest: z.string() }).optional(),
       }),
     )
     .min(1)
@@ -46,7 +47,7 @@ const GUARDS: Readonly<Record<string, (text: string) => boolean>> = {
 }
 
 /** @throws GodwitError USAGE if the console may not run the order. */
-export async function checkOrder(session: Session, { command, values }: Order): Promise<void> {
+export async function checkOrder(session: Session, { basis, command, values }: Order): Promise<void> {
   const { fields } = FORMS[command]
   const unknown = Object.keys(values).find((key) => !fields.some(({ name }) => name === key))
   if (unknown !== undefined) usage(`the console has no field ${unknown} for ${command}`)
@@ -64,6 +65,13 @@ export async function checkOrder(session: Session, { command, values }: Order): 
       if (suggests === 'repository') await checkRepository(session, text)
     }
   }
+  if (basis === undefined) return
+  const { digest, vm } = await session.get('vm.show', { name: basis.vm })
+  if (digest !== basis.digest)
+    usage(
+      `somebody has changed ${vm.name} since this dialog was opened, so nothing was changed`,
+      'open it again',
+    )
 }
 
 /** @throws GodwitError USAGE unless the peer already uses this backup repository. */

@@ -5,11 +5,20 @@ import { FIELDS, ordersFor, type Source } from '../../../node/cli/ui/model/creat
 import { imagesFor } from '../../../node/cli/ui/model/image-suggestions.ts'
 import { liveOf } from '../../../node/cli/ui/model/live.ts'
 import { layersOf, lossesOf, type Protection } from '../../../node/cli/ui/model/losses.ts'
+import { countRunning, verdictOf } from '../../../node/cli/ui/model/overview.ts'
 import { wordsOf } from '../../../node/cli/ui/model/orders.ts'
 import { recoverySiteFor } from '../../../node/cli/ui/model/recovery-site.ts'
 import { remedyOf } from '../../../node/cli/ui/model/remedies.ts'
+import { sizeText } from '../../../node/cli/ui/model/sizes.ts'
 import { axisFor, momentsOf } from '../../../node/cli/ui/model/timeline.ts'
 import { mayRequest } from '../../../node/cli/ui/setup.ts'
+import { pageReader } from '../../../node/endpoints/status/page-data.ts'
+import type { PageData } from '../../../node/endpoints/status/page/data.ts'
+import { put } from '../../../node/endpoints/status/page/markup.ts'
+import { facts } from '../../../node/endpoints/status/page/verdict.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import { madeMesh, repliesOf } from '../endpoints/status/made-mesh.ts'
 import { siteView, statusView, vmView } from './support.ts'
 
 test('the console proposes no limited site for a recovery', (t) => {
@@ -123,6 +132,70 @@ test("the console words the peer's answer about a loss, and what was not read is
     layersOf({ ...given, moments: [], knowsPoints: false }),
     ['None', 'Unknown', 'None', 'Unknown'].map((value) => ({ value })),
   )
+})
+
+test('a listed replica or backup gets no tick against what the peer has found', (t) => {
+  const point = { id: '1', at: new Date(-60_000).toISOString(), snapshot: '' }
+  const moments = momentsOf([{ ...point, holders: ['hill/mast'] }], [{ ...point, place: '/mnt' }])
+  const known = { moments, knowsPoints: false, knowsBackups: true, nowMs: 0 }
+  const given = (kind: 'since' | 'unknown' | 'whole', more: Partial<VmView> = {}): Protection => {
+    const loss = { kind, at: point.at }
+    return { ...known, vm: { ...vmView, loss: { host: loss, site: loss }, ...more } }
+  }
+  const tones = (['since', 'unknown', 'whole'] as const).map((kind) => layersOf(given(kind))[1]?.tone)
+  t.deepEqual(tones, ['good', 'soft', 'soft'])
+  const drilled = given('since', { replicaFault: { to: 'hill', why: 'it did not boot' } })
+  t.like(layersOf(drilled)[1], { tone: 'warn', detail: 'it did not boot' })
+  const damaged = given('whole', { backupFault: { kind: 'verify', why: '9 of 9 cannot be restored' } })
+  t.like(layersOf(damaged).slice(2), [{ tone: 'warn' }, { detail: 'an unknown number of snapshots' }])
+  t.is(lossesOf(damaged).host, 'the whole VM')
+})
+
+test('all is well only if the peer says so of the whole mesh, and still answers', (t) => {
+  const verdict = (change: object, isSilent = false): string => {
+    const status = { ...statusView, problems: [], cutOffFrom: [], ...change }
+    return verdictOf(
+      liveOf({ status, sites: [], vms: [], peers: [], jobs: [], links: [], fleets: [] }, 0),
+      isSilent,
+    )
+  }
+  t.is(verdict({}), 'All is well')
+  t.is(verdict({}, true), 'Overview')
+  t.is(verdict({ problems: undefined }), 'Overview')
+  t.is(verdict({ cutOffFrom: ['hill'] }), 'Overview')
+})
+
+test('the console and the status page count the same VMs as running', async (t) => {
+  const changes: Partial<VmView>[] = [
+    { wanted: 'stopped', state: 'stopped' },
+    { wanted: 'stopped' },
+    { state: 'failed' },
+    { stale: true },
+  ]
+  const mesh = madeMesh(0, { sites: 2, vms: 6, change: (vm, at) => ({ ...vm, ...changes[at] }) })
+  const replies = repliesOf(mesh)
+  const page = await pageReader((method) =>
+    Promise.resolve(ok(replies[method as keyof typeof replies] ?? [])),
+  )()
+  t.regex(put(facts(page as PageData)), />2 of 4<\/b> VMs/)
+  t.deepEqual(countRunning(liveOf({ ...mesh, jobs: [], fleets: [] }, 0).vms), { running: 2, wanted: 4 })
+})
+
+test('CPUs and memory are called in force only once the host has said that they do not wait', (t) => {
+  const text = (waiting: string[] | undefined, change: Partial<VmView> = {}): string => {
+    const shown = { spec: { cpus: 4, memoryMiB: 512 } as never, vm: { ...vmView, ...change } }
+    return (['cpus', 'memoryMiB'] as const)
+      .map((key) => sizeText(key, shown, waiting).replaceAll('\u00a0', ' '))
+      .join(' | ')
+  }
+  const reported = { runsWith: { cpus: 2, memoryMiB: 256 } }
+  t.is(text(['cpus', 'memoryMiB'], reported), '2; 4 at the next start | 256 MiB; 512 MiB at the next start')
+  // The report about the VM comes some seconds after a change, whether the change waits or was given at once.
+  t.is(text(['cpus']), '4 at the next start | 512 MiB')
+  t.is(text([], reported), '4 | 512 MiB')
+  t.is(text(undefined), 'set to 4 | set to 512 MiB')
+  t.is(text(undefined, reported), 'set to 4; last seen with 2 | set to 512 MiB; last seen with 256 MiB')
+  t.is(text(undefined, { state: 'stopped' }), '4 | 512 MiB')
 })
 
 test('every point lies on the timeline, also one from 1970 or from the future', (t) => {

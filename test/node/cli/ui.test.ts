@@ -96,6 +96,22 @@ test('an order runs the command of its row, and no other', async (t) => {
   t.deepEqual(changes('vm.start'), [])
 })
 
+test('the commands after a failed one are named as not run', async (t) => {
+  const { changes, connect } = await open(t, {
+    'vm.start': refusing({ code: 'NOT_FOUND', what: 'vm', name: 'web' }),
+  })
+  const orders = [
+    { command: 'vm start', values: { vm: 'web' } },
+    { command: 'vm protect', values: { vm: 'harbour/web', every: '1h' } },
+  ]
+  const state = await connect({ request: JSON.stringify({ purpose: 'task', orders }) })
+  t.not(state?.exit, 0)
+  t.deepEqual(state?.text.match(/This command was not run: .*/g), [
+    'This command was not run: godwit vm protect harbour/web --every 1h',
+  ])
+  t.deepEqual(changes('vm.protect'), [])
+})
+
 test('no field names a file or a variable of this machine, and no read changes anything', async (t) => {
   const { ask, changes, own, path, run } = await open(t, { 'backup.places': { places: ['/mnt/nas'] } })
   const file = import.meta.filename

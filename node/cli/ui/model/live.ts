@@ -10,6 +10,7 @@ import {
   vmOf,
 } from '../../../endpoints/status/page-items.ts'
 import type { Answer } from '../../../rpc/operations.ts'
+import { isUnfinished } from './jobs.ts'
 import { hasStandby } from './losses.ts'
 
 export type Live = ReturnType<typeof liveOf>
@@ -26,12 +27,14 @@ type Answers = {
 
 export function liveOf({ fleets, jobs, links, peers, sites, status, vms }: Answers, nowMs: number) {
   const seenAt = lastReports({ sites, vms }, nowMs)
-  // The peer sends no problems to an operator of one site or project.
-  const { problems = [] } = status as Partial<typeof status>
+  // An operator of one site or project gets no list if that scope has no known problem.
+  const { cutOffFrom = [], problems } = status as Partial<typeof status>
   return {
     asOf: new Date(nowMs).toISOString(),
     ...pick(status, 'peer', 'site'),
-    problems: problems.map(shownWithSites),
+    problems: (problems ?? []).map(shownWithSites),
+    // A peer that has just started reports no problem about a site that it has yet to hear from.
+    isWell: problems?.length === 0 && cutOffFrom.length === 0,
     survival: status.survival?.lines ?? [],
     sites: sites
       .filter((site) => site.peers > 0)
@@ -49,9 +52,10 @@ export function liveOf({ fleets, jobs, links, peers, sites, status, vms }: Answe
       ...(seenAt.has(vm.site) && { seenAt: seenAt.get(vm.site) as string }),
       ...pick(vm, 'runtime'),
       ...(hasStandby(vm) && { hasStandby: true }),
+      ...(vm.replicaFault && { replicaFault: vm.replicaFault.why }),
       ...(vm.backupFault && { backupFault: vm.backupFault.why }),
     })),
-    jobs: jobs.filter(({ state }) => state === 'running' || state === 'pending'),
+    jobs: jobs.filter(isUnfinished),
     links: links.map(linkOf),
     fleets: fleets.map(fleetOf),
   }

@@ -45,10 +45,14 @@ export function layersOf(given: Protection): Layer[] {
   const backupDetail = rule ? `every ${rule.every} to ${rule.to}` : 'no schedule; as this peer knows'
   const replicaDetail = protect.replicas?.length ? `at ${protect.replicas.join(', ')}` : 'none is sent'
   const historyDetail = protect.every ? `every ${protect.every}, and ${snapshots}` : snapshots
+  const replicaFault = faultOf('late') ?? vm.replicaFault?.why
+  const replica = layer('Replica', replicatedAt(given), knowsPoints, replicaDetail, replicaFault)
+  // A listed point earns no tick unless the peer counts a copy, because the list is older and its holder may be gone.
+  const isCounted = vm.loss?.host.kind === 'nothing' || vm.loss?.host.kind === 'since'
   return [
     standbyOf(given),
     ...siteFailoverOf(given),
-    layer('Replica', replicatedAt(given), knowsPoints, replicaDetail, faultOf('late')),
+    replica.tone === 'good' && !isCounted ? { ...replica, tone: 'soft' } : replica,
     layer('Backup', backup?.at, knowsBackups, backupDetail, vm.backupFault?.why),
     layer('History', points.at(-1)?.at, knowsPoints, historyDetail, faultOf('paused')),
   ]
@@ -82,7 +86,7 @@ export function lossesOf({ moments, nowMs, vm }: Protection): { host: string; si
   const backup = moments.findLast(({ places }) => places.length > 0)
   const words = (loss: Loss = { kind: 'unknown' }): string =>
     describeLoss(loss, nowMs, span) +
-    (loss.kind === 'whole' && backup
+    (loss.kind === 'whole' && backup && vm.backupFault?.kind !== 'verify'
       ? `, unless its backup of ${span(nowMs - Date.parse(backup.at))} ago survives`
       : '')
   return { host: words(vm.loss?.host), site: words(vm.loss?.site) }

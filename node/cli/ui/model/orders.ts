@@ -32,7 +32,12 @@ export type Form = {
 export type Forms = Readonly<Record<CommandName, Form>>
 export type Value = string | boolean | readonly string[]
 export type Values = Readonly<Record<string, Value | undefined>>
-export type Order = { readonly command: CommandName; readonly values: Values }
+export type Order = {
+  readonly command: CommandName
+  readonly values: Values
+  /** The spec from which the values were prepared, for a command without `--if-digest`. `godwit ui` compares it itself. */
+  readonly basis?: { readonly vm: string; readonly digest: string } | undefined
+}
 
 /** The lists that their command empties if the flag has an empty text. The value `false` stands for that text. */
 const EMPTIED: ReadonlySet<string> = new Set(['device', 'service', 'tag'])

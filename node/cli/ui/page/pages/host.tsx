@@ -44,7 +44,7 @@ export const HostState = ({ host }: { host: Host }) => (
   <span>
     <Dot tone={hostTone(host)} /> {capitalised(host.state)}
     {host.outOfSightSince !== null && ` for ${ageOf(host.outOfSightSince)}`}
-    {host.draining && (host.vms === 0 ? ', drained' : ', draining')}
+    {host.draining && (host.vms === 0 ? ', drained' : ', closed to new VMs')}
   </span>
 )
 

@@ -2,69 +2,43 @@
 import { useState } from 'preact/hooks'
 import { many, measured } from '../../../../endpoints/status/page/phrases.ts'
 import type { ProblemView } from '../../../../rpc/views.ts'
+import { countRunning, verdictOf } from '../../model/overview.ts'
 import { remedyOf } from '../../model/remedies.ts'
 import { ActionButton } from '../parts/actions.tsx'
 import { ShellLines } from '../parts/command.tsx'
 import { Time } from '../parts/events.tsx'
 import { RunningWork } from '../parts/jobs.tsx'
-import { ageOf, capitalised, Card, Heading, Meter, Notice, Sign } from '../parts/layout.tsx'
+import { ageOf, capitalised, Card, Heading, Meter, Sign } from '../parts/layout.tsx'
 import { SitesCard } from '../parts/map.tsx'
 import { addHostOffer } from '../parts/offers.tsx'
 import { type Column, Table } from '../parts/table.tsx'
-import {
-  type Host,
-  hostsAt,
-  isSilent,
-  linkTo,
-  mayRun,
-  mesh,
-  placeOf,
-  setup,
-  type Site,
-  type Vm,
-  vmsAt,
-  vmsOn,
-} from '../state/mesh.ts'
+import { hostsAt, isSilent, linkTo, mayRun, mesh, placeOf, setup, type Site, vmsAt } from '../state/mesh.ts'
 import { href } from '../state/route.ts'
 import { diskShare, rankedSites } from '../state/tones.ts'
 import { CreateButton } from './create.tsx'
 
 const PROBLEMS_SHOWN = 4
-const OUTAGES_NAMED = 8
 /** A longer purpose does not fit on a button. */
 const LABEL_LENGTH_MAX = 36
 
-const isRunning = ({ seenAt, state }: Vm): boolean => state === 'running' && seenAt === null
-const shouldRun = ({ wanted }: Vm): boolean => wanted === 'running'
 const answers = ({ outOfSightSince }: { outOfSightSince: string | null }): boolean => outOfSightSince === null
 
 export function OverviewPage() {
   const { hosts, problems, site, sites, vms } = mesh()
   const [showsAll, setShowsAll] = useState(false)
-  const wanted = vms.filter(shouldRun)
+  const { running, wanted } = countRunning(vms)
   const counts = [
     `${sites.filter(answers).length} of ${many(sites.length, 'site')}`,
     `${hosts.filter(({ state }) => state === 'alive').length} of ${many(hosts.length, 'host')}`,
-    `${wanted.filter(isRunning).length} of ${many(wanted.length, 'VM')} running`,
+    `${running} of ${many(wanted, 'VM')} running`,
   ]
   const shown = showsAll ? problems : problems.slice(0, PROBLEMS_SHOWN)
-  // The peer tells the problems of the mesh only to an operator of the whole mesh.
-  const isNarrow = (setup().rights.site ?? setup().rights.project) !== undefined
-  const calm = isNarrow || isSilent.value ? 'Overview' : 'All is well'
   return (
     <>
-      <Heading
-        above={counts.join(' · ')}
-        title={
-          problems.length === 0
-            ? calm
-            : `${many(problems.length, 'problem needs', 'problems need')} attention`
-        }
-      >
+      <Heading above={counts.join(' · ')} title={verdictOf(mesh(), isSilent.value)}>
         <ActionButton {...addHostOffer(site)} />
         <CreateButton />
       </Heading>
-      {isNarrow && <Outages />}
       {problems.length > 0 && (
         <ul class="card problems" aria-label="Problems">
           {shown.map((problem) => (
@@ -93,23 +67,6 @@ export function OverviewPage() {
           empty="No site is known."
         />
       </Card>
-    </>
-  )
-}
-
-/** Tells an operator of one site or project which hosts and VMs of that scope are down. */
-function Outages() {
-  const { hosts, vms } = mesh()
-  const { site } = setup().rights
-  const isNeeded = (host: Host): boolean => host.site === site || vmsOn(host).length > 0
-  const silent = hosts.filter((host) => isNeeded(host) && !answers(host) && host.state !== 'asleep')
-  const named = (all: readonly (Host | Vm)[]): string =>
-    all.slice(0, OUTAGES_NAMED).map(placeOf).join(', ') + (all.length > OUTAGES_NAMED ? ', and more' : '')
-  const down = vms.filter((vm) => shouldRun(vm) && !isRunning(vm))
-  return (
-    <>
-      {silent.length > 0 && <Notice tone="bad">No answer from {named(silent)}.</Notice>}
-      {down.length > 0 && <Notice tone="warn">Not seen running: {named(down)}.</Notice>}
     </>
   )
 }
@@ -195,8 +152,8 @@ const SITE_COLUMNS: Column<Site>[] = [
             {vms}, last reported {ageOf(seenAt)} ago
           </span>
         )
-      const wanted = vmsAt(name).filter(shouldRun)
-      return `${wanted.filter(isRunning).length} of ${wanted.length} running`
+      const { running, wanted } = countRunning(vmsAt(name))
+      return `${running} of ${wanted} running`
     },
   },
   { title: 'Hosts', kind: 'wide', cell: ({ peers, peersAlive }) => `${peersAlive} of ${peers}` },

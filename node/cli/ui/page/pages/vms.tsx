@@ -27,8 +27,17 @@ export function ProtectionPage() {
     backups.toSorted((a, b) => a.at.localeCompare(b.at)).map((backup) => [ownerOf(backup), backup.at]),
   )
   // A VM whose protection fails comes first, and the others follow by their number of copies.
-  const rankOf = ({ backupFault, copy, hasStandby, id, incomplete, safeAt, unprotected }: Vm): number =>
-    backupFault || incomplete || unprotected || copy?.isFault
+  const rankOf = ({
+    backupFault,
+    copy,
+    hasStandby,
+    id,
+    incomplete,
+    replicaFault,
+    safeAt,
+    unprotected,
+  }: Vm): number =>
+    backupFault || replicaFault || incomplete || unprotected || copy?.isFault
       ? 0
       : 1 + [hasStandby, safeAt, backedUpAt.get(id)].filter(Boolean).length
   const aged = (at: string | undefined, fault: string | undefined) => {
@@ -53,8 +62,8 @@ export function ProtectionPage() {
     },
     {
       title: 'Replica',
-      cell: ({ incomplete, safeAt, unprotected }) =>
-        aged(safeAt, incomplete ? 'not complete yet' : unprotected),
+      cell: ({ incomplete, replicaFault, safeAt, unprotected }) =>
+        aged(safeAt, incomplete ? 'not complete yet' : (unprotected ?? replicaFault)),
     },
     { title: 'Backup', cell: ({ backupFault, id }) => aged(backedUpAt.get(id), backupFault) },
   ]

@@ -48,7 +48,7 @@ export function ActionDialog({ offer }: { offer: Offer }) {
   const [values, setValues] = useState<Values>(first)
   const [run, setRun] = useState<Run>()
   const changed = changedValues(values, current)
-  const order = { command, values: offer.complete?.(changed) ?? changed }
+  const order = { command, values: offer.complete?.(changed) ?? changed, basis: offer.basis }
   const shown = Object.fromEntries(namesIn(fields).map((name) => [name, changed[name]]))
   const isEdited = Object.keys(changedValues(values, first)).length > 0
   const isComplete = form.fields.every(

@@ -15,9 +15,13 @@ export const Time = ({ at }: { at: string }) => (
   </time>
 )
 
+/** Reads events. Other sites are asked too, because this peer does not have the events of all their hosts. */
+export const useEvents = (filter: Given<'events'>) =>
+  useRead('events', { ...filter, whole: true }, meshWideMs(EVENTS_MS))
+
 export const EventsCard = ({ filter }: { filter: Given<'events'> }) => (
   <Card title="Events">
-    <Loaded reading={useRead('events', { ...filter, whole: true }, meshWideMs(EVENTS_MS))}>
+    <Loaded reading={useEvents(filter)}>
       {(events) => (
         <Table
           rows={events.map((event) => ({ ...event, ...eventOf(event) })).toReversed()}

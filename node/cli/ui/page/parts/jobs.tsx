@@ -3,6 +3,7 @@ import { jobOf } from '../../../../endpoints/status/page-items.ts'
 import { percentDone, stageOf, STAGES } from '../../../../endpoints/status/page/job-steps.ts'
 import { amount, downtime, leftMs } from '../../../../endpoints/status/page/jobs.ts'
 import { many, size, span } from '../../../../endpoints/status/page/phrases.ts'
+import { isUnfinished } from '../../model/jobs.ts'
 import { type Fleet, type Job, mesh, placeOf, type Vm } from '../state/mesh.ts'
 import { useRead } from '../state/reads.ts'
 import { href } from '../state/route.ts'
@@ -61,7 +62,15 @@ function JobProgress({ job }: { job: Job }) {
 export function VmJob({ vm }: { vm: Vm }) {
   const known = mesh().jobs.find(({ id }) => id === vm.job)
   const { value: job = known } = useRead('job.show', known === undefined && { name: vm.job })
-  return job ? <JobProgress job={job} /> : <p class="section soft">A job works on {placeOf(vm)}.</p>
+  if (job === undefined) return <p class="section soft">A job works on {placeOf(vm)}.</p>
+  // The report of another site may still name a job that has ended.
+  if (!isUnfinished(job))
+    return (
+      <p class="section soft">
+        {titleOf(job)}: {job.state}.
+      </p>
+    )
+  return <JobProgress job={job} />
 }
 
 export const RolloutProgress = ({ fleet }: { fleet: Fleet }) => (

@@ -9,7 +9,7 @@ import type { ReadAnswer } from '../../model/messages.ts'
 export type Reading<T> = { readonly value?: T; readonly readAtMs?: number; readonly error?: string }
 
 /** The usual time between two reads, and the time for reads that ask many peers or a repository. */
-const OFTEN_MS = 5_000
+export const OFTEN_MS = 5_000
 export const SELDOM_MS = 60_000
 /** The time before a read is repeated that the peer would refuse again, for example because it is too old. */
 const REFUSED_MS = 5 * SELDOM_MS

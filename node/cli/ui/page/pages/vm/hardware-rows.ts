@@ -3,9 +3,11 @@ import { size } from '../../../../../endpoints/status/page/phrases.ts'
 import type { Answer } from '../../../../../rpc/operations.ts'
 import { nicText } from '../../../../../vm/nic-text.ts'
 import { textsOf, type Value, type Values } from '../../../model/orders.ts'
+import { sizeText } from '../../../model/sizes.ts'
 import type { Offer } from '../../parts/actions.tsx'
 import { MIB } from '../../parts/layout.tsx'
 import { NicPicks } from '../../parts/nic-picks.tsx'
+import { OFTEN_MS, read, type Reading, usePolled } from '../../state/reads.ts'
 
 export type Shown = Answer<'vm.show'>
 
@@ -46,23 +48,28 @@ const listEdit = (name: string, texts: readonly string[], none: Value = 'none'):
     },
   )
 
-/** @param waiting The keys of the spec that the guest gets at its next start, which its host knows before any report does. */
-export function hardwareOf(shown: Shown, waiting: readonly string[]): Row[] {
+/**
+ * Reads a guest's addresses, and the changes that wait for its next start. An answer is never used with a later spec,
+ * because the changes since then would seem to be in force.
+ */
+export const useGuestFacts = (shown: Shown | undefined): Reading<Answer<'vm.addresses'>> =>
+  usePolled(
+    shown !== undefined && JSON.stringify(['vm.addresses', shown.vm.id, shown.digest]),
+    (abort) => read('vm.addresses', { name: shown?.vm.id ?? '' }, abort),
+    OFTEN_MS,
+  )
+
+export function hardwareOf(shown: Shown, waiting: readonly string[] | undefined): Row[] {
   const { cpus, memoryMiB, nics } = shown.spec
-  const { runsWith = shown.spec } = shown.vm
-  const pending = (key: string, now: string, next: string): string => {
-    if (!waiting.includes(key)) return next
-    return `${now === next ? '' : `${now}; `}${next} at the next start`
-  }
   return [
     {
       part: 'CPUs',
-      text: pending('cpus', `${runsWith.cpus}`, `${cpus}`),
+      text: sizeText('cpus', shown, waiting),
       changes: [edit({ cpus: `${cpus}` }, { isHot: true })],
     },
     {
       part: 'Memory',
-      text: pending('memoryMiB', size(runsWith.memoryMiB * MIB), size(memoryMiB * MIB)),
+      text: sizeText('memoryMiB', shown, waiting),
       changes: [edit({ memory: exactSize(memoryMiB) }, { isHot: true })],
     },
     ...disksOf(shown).map((row) => ({ ...row, key: 'disks' })),

@@ -5,7 +5,6 @@ import { Card, Notice } from '../../parts/layout.tsx'
 import { forVms } from '../../parts/offers.tsx'
 import { Table } from '../../parts/table.tsx'
 import { placeOf, type Vm } from '../../state/mesh.ts'
-import { useRead } from '../../state/reads.ts'
 import {
   additionsTo,
   type Change,
@@ -14,10 +13,12 @@ import {
   optionsOf,
   type Row,
   type Shown,
+  useGuestFacts,
 } from './hardware-rows.ts'
 
 export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
-  const waiting = useRead('vm.addresses', { name: vm.id }).value?.atNextStart ?? []
+  const atNextStart = useGuestFacts(shown).value?.atNextStart
+  const waiting = atNextStart ?? []
   const offerOf = (given: Change, part?: string): Offer => {
     const { fields = '', isHot = false, isOfList, values, ...change } = given
     const now = isHot && isQemu(shown) && vm.state === 'running'
@@ -76,7 +77,7 @@ export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
             />
           }
         >
-          {tableOf(hardwareOf(shown, waiting), 'Part')}
+          {tableOf(hardwareOf(shown, atNextStart), 'Part')}
         </Card>
         <Card title="Options">{tableOf(optionsOf(shown), 'Option')}</Card>
       </div>

@@ -115,7 +115,7 @@ function Destinations({ onChange, to, vm }: { vm: Vm; to: string; onChange: (to:
     const rttMs = site === vm.site ? -1 : (rtts.get(site) ?? Infinity)
     const distance = rttMs < 0 ? 'same site' : rttMs < Infinity && `${measured(rttMs, 'ms')} away`
     const room = `${size(Math.max(0, ...open.map(freeOf)) * MIB)} of memory free`
-    const refusal = hosts.some(({ draining }) => draining) ? 'is drained' : 'does not answer'
+    const refusal = hosts.some(({ draining }) => draining) ? 'is closed to new VMs' : 'does not answer'
     return {
       name,
       rttMs,

@@ -16,7 +16,7 @@ import { Timeline } from './timeline.tsx'
 /** A list of points asks every host that may hold one, so it is read less often than the VM. */
 const POINTS_MS = 15_000
 
-/** An older answer does not prove that a standby is still in sync. */
+/** An older answer does not prove that a standby is still in sync, or that the holder of a replica still answers. */
 const FRESH_MS = 30_000
 
 export type History = ReturnType<typeof useHistory>
@@ -62,14 +62,16 @@ export function ProtectionCard(props: {
   aside?: ComponentChildren
 }) {
   const { history, shown, vm } = props
-  const isOld =
-    shown.error !== undefined || vm.seenAt !== null || Date.now() - (shown.readAtMs ?? 0) > FRESH_MS
+  const isUnread = shown.error !== undefined || Date.now() - (shown.readAtMs ?? 0) > FRESH_MS
+  const asKnown = (view: Shown['vm']): Shown['vm'] => ({
+    ...view,
+    stale: view.stale || isUnread || vm.seenAt !== null,
+    loss: isUnread ? undefined : view.loss,
+  })
   return (
     <Card title="Protection" aside={props.aside}>
       <Loaded reading={shown}>
-        {(value) => (
-          <Layers {...protectionOf(value, history)} vm={{ ...value.vm, stale: value.vm.stale || isOld }} />
-        )}
+        {(value) => <Layers {...protectionOf(value, history)} vm={asKnown(value.vm)} />}
       </Loaded>
       <Loaded reading={history.points}>{({ missing }) => <Unanswered names={missing} />}</Loaded>
       <Timeline vm={vm} moments={history.moments} />

@@ -96,7 +96,13 @@ export function ProtectionTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) 
   )
 }
 
-function rulesOf(vm: Vm, { protect = {}, spec: { failover, protect: own } }: Shown): Rule[] {
+/** Binds an offer that repeats a list or a rule to the spec from which it was prepared. */
+const basedOn = ({ digest, vm }: Shown): Pick<Offer, 'basis'> =>
+  digest === undefined ? {} : { basis: { vm: vm.id, digest } }
+
+function rulesOf(vm: Vm, shown: Shown): Rule[] {
+  const { protect = {} } = shown
+  const { failover, protect: own } = shown.spec
   const { every, keep = DEFAULT_KEEP, remoteRpo, replicas = [], rpo } = protect
   const hasStandby = isSynchronous(protect)
   const ageLimit = (hasStandby ? remoteRpo : rpo) ?? DEFAULT_RPO
@@ -114,6 +120,7 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover, protect: own } }: Sho
   const replicaEdit: Offer = {
     ...edit({ replica: replicas, ...(hasStandby ? { 'remote-rpo': remoteRpo } : { rpo }) }),
     ...(replicas.length === 0 && { fields: `replica:1 ${hasStandby ? 'remote-rpo' : 'rpo'}` }),
+    ...basedOn(shown),
     complete: (values) =>
       'replica' in values && textsOf(values['replica']).length === 0
         ? { ...values, replicas: false }
@@ -154,7 +161,7 @@ function rulesOf(vm: Vm, { protect = {}, spec: { failover, protect: own } }: Sho
     },
     {
       name: 'Replica',
-      text: replicas.length > 0 ? `at ${replicas.join(', ')}, at most ${ageLimit} old` : 'none',
+      text: replicas.length > 0 ? `at ${replicas.join(', ')}, late after ${ageLimit}` : 'none',
       offers: [replicaEdit],
     },
     {
@@ -190,14 +197,15 @@ function inheritanceOf(vm: Vm, own: Shown['spec']['protect']): Rule {
 }
 
 /** `vm backup --every` replaces the whole rule for its repository, so an edit repeats all of the rule. */
-const backupRulesOf = (vm: Vm, { protect }: Shown, places: readonly string[]): Rule[] =>
-  (protect?.backups ?? []).map(({ via, ...rule }) => {
+const backupRulesOf = (vm: Vm, shown: Shown, places: readonly string[]): Rule[] =>
+  (shown.protect?.backups ?? []).map(({ via, ...rule }) => {
     const { at, drill, every, keep = DEFAULT_BACKUP_KEEP, to } = rule
     const offers: Offer[] = [
       {
         label: 'Change',
         command: 'vm backup',
         ...forVms([vm], rule),
+        ...basedOn(shown),
         fields: SCHEDULE,
         complete: withInterval(every),
         about: `${mesh().peer} will write these backups.`,

@@ -5,12 +5,13 @@ import { size, when } from '../../../../../endpoints/status/page/phrases.ts'
 import type { Answer } from '../../../../../rpc/operations.ts'
 import { defaultPasswordIn, defaultUserIn } from '../../../../../vm/cloud-defaults.ts'
 import { CopyButton, Output, ShellLines } from '../../parts/command.tsx'
+import { useEvents } from '../../parts/events.tsx'
 import { LoadCard } from '../../parts/graphs.tsx'
 import { Card, Facts, Loaded, MIB } from '../../parts/layout.tsx'
 import { mayAsk, mayRun, nowMs, placeOf, type Vm } from '../../state/mesh.ts'
 import { read, type Reading, useRead } from '../../state/reads.ts'
 import { href } from '../../state/route.ts'
-import { hardwareOf, isQemu, type Shown } from './hardware-rows.ts'
+import { hardwareOf, isQemu, type Shown, useGuestFacts } from './hardware-rows.ts'
 import { ProtectionCard, useHistory } from './protection.tsx'
 
 /** Matches the escape sequences with which a guest sets colours and moves the cursor. */
@@ -19,8 +20,8 @@ const ESCAPES = /\p{Cc}\[[\d;?!=]*[a-z]|[^\P{Cc}\n\t]/giu
 export function SummaryTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) {
   const link = (tab: string, text: string) => <a href={href('vm', vm.id, tab)}>{text}</a>
   const change = mayRun('vm set') ? 'Change' : 'Details'
-  const addresses = useRead('vm.addresses', { name: vm.id })
-  const waiting = addresses.value?.atNextStart ?? []
+  const addresses = useGuestFacts(shown.value)
+  const waiting = addresses.value?.atNextStart
   const listed = [
     { part: 'CPUs', text: vm.cpus },
     { part: 'Memory', text: size(vm.memoryMiB * MIB) },
@@ -42,7 +43,7 @@ export function SummaryTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) {
           />
         </Card>
         <Card title="Lately" aside={link('events', 'All events')}>
-          <Loaded reading={useRead('events', { vm: vm.id, limit: 3, whole: true })}>
+          <Loaded reading={useEvents({ vm: vm.id, limit: 3 })}>
             {(events) =>
               events.length === 0 ? (
                 <p class="pad soft">No event is known.</p>
