@@ -31,8 +31,11 @@ longSerial(
     const isOn = async (): Promise<boolean> =>
       (await type('site evacuate harbour --to hill --dry-run')).code === 0
     await until('the level to rise', isOn, 120_000)
-    must(await type('site evacuate harbour --to hill'))
-    must(await type('site return harbour'))
+    // Each return may begin before the site's log has recorded the evacuation.
+    for (let round = 0; round < 4; round++) {
+      must(await type('site evacuate harbour --to hill'))
+      must(await type('site return harbour'))
+    }
     t.like(await vmNamed(mesh, crane, 'web'), { site: 'harbour' })
   },
 )

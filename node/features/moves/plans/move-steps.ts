@@ -106,8 +106,12 @@ export function siteSubject({ evacuates, returns, to }: MoveTerms): string | und
 
 export const MOVE: StepKind = {
   *locate({ plan, rpc, step }) {
+    const { returns, to } = JSON.parse(plan.terms) as MoveTerms
     const { spec, vm } = yield* askHere({ rpc }, 'vm.show', { name: step.subject })
     if (plan.drains !== undefined && vm.hostId !== plan.drains) return undefined
+    // A site's log records that a VM has left a moment after its move has ended.
+    if (returns && vm.site === to && vm.job !== '')
+      refuse({ code: 'PEER_BUSY', peer: vm.host, what: `the move of ${vm.name}` })
     const why = limitOf(spec, 'move')
     if (why !== undefined) refuse({ code: 'MOVE_REFUSED', vm: vm.name, why })
     // A pinned VM is refused here, because a host of an older release would move it.
