@@ -73,7 +73,7 @@ function row(host: Host, { asOf, sites }: PageData, isFilling: boolean, isMore: 
     <th scope="row">
       ${name(host.name)}
       <small class="soft"
-        >${name(host.site)}${isMetered && ', metered'}${draining && ', drained'}${host.isAsleep && ', asleep'}</small
+        >${name(host.site)}${isMetered && ', metered'}${draining && ', closed to new VMs'}${host.isAsleep && ', asleep'}</small
       >${gone && html`<small class="narrow"><br />${gone}</small>`}
     </th>
     ${
