@@ -200,9 +200,9 @@ long('commands of each kind can be signed, and a signature ends with its time or
     ['vm.forecast', { name: 'web', to: 'aa' }],
     ['vm.snapshot', { name: 'web', snapshot: 'one' }],
     ['vm.copy', { name: 'web', as: 'copy' }],
-    ['vm.restore', { name: 'web', point: 'one' }],
-    ['vm.snapshot.delete', { name: 'web', point: 'one' }],
-    ['vm.delete', { name: 'copy' }],
+    ['vm.restore', { name: 'bb/web', point: 'one' }],
+    ['vm.snapshot.delete', { name: 'bb/web', point: 'one' }],
+    ['vm.delete', { name: 'bb/copy' }],
     ['peer.label', { name: 'bb-1', set: { a: 'b' } }],
     ['raft.transfer', { group: 'site/bb', to: 'bb-1' }],
     ['policy.apply', { site: 'bb', policy: {} }],
@@ -210,16 +210,16 @@ long('commands of each kind can be signed, and a signature ends with its time or
     ['site.witness', { name: 'bb', peer: 'aa-1' }],
     ['vm.move', { name: 'web', to: 'aa', window: { from: 600, until: 660 } }],
     ['job.cancel', { name: 'web' }],
-    ['peer.remove', { name: 'bb-1' }],
+    ['peer.remove', { name: 'bb/bb-1' }],
   ]
   for (const [method, params] of commands) {
     t.is(await mesh.both('aa-2', method, params), SIGNED, method)
     mesh.run(10_000)
   }
-  const late = await mesh.order('aa-1', 'vm.stop', { name: 'web' })
+  const late = await mesh.order('aa-1', 'vm.stop', { name: 'bb/web' })
   mesh.run(CHALLENGE_MS + 1_000)
   t.is(await mesh.type('aa-1', 'signature.present', late), 'expired')
-  const earlier = await mesh.order('aa-1', 'vm.stop', { name: 'web' })
+  const earlier = await mesh.order('aa-1', 'vm.stop', { name: 'bb/web' })
   mesh.host('bb-2').kill()
   mesh.host('bb-2').start()
   mesh.run(15_000)

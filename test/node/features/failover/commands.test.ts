@@ -64,8 +64,8 @@ long('vm protect returns once the VM is armed, and nothing ends its copy by the 
     t.regex(await near('vm set web --failover automatic'), /^exit 2.*vm protect web --rpo 0 --failover/s)
     await stage.linger()
     t.regex(
-      await far('vm protect web --rpo 0s --replica harbour-3 --failover automatic'),
-      /^exit 0.*vm start web --force.*web is armed: harbour-3 takes it over.*rpo: +0\n/s,
+      await far('vm protect harbour/web --rpo 0s --replica harbour-3 --failover automatic'),
+      /^exit 0.*vm start harbour\/web --force.*web is armed: harbour-3 takes it over.*rpo: +0\n/s,
     )
     for (let round = 0; round < 6; round++) await stage.linger()
     t.notRegex(await near('vm points web'), /schedule/)
@@ -97,7 +97,7 @@ long('vm protect says why a VM is not armed, and fails when no host can hold the
     for (const name of ['web', 'db']) await near(`vm create ${name} --image guest`)
     await near('vm move web --to hill')
     t.regex(
-      await far('vm protect web --rpo 0 --failover automatic'),
+      await far('vm protect harbour/web --rpo 0 --failover automatic'),
       /^exit 0.*is in sync.*web is not armed: .*Add a witness/s,
     )
     await near('vm move db --to hill/hill-1')

@@ -75,7 +75,7 @@ long('the copy that a move has left is enough, typed at another site', (t) => {
   mesh.run(20_000)
   mesh.host('aa-3').cutPower()
   for (const at of ['aa-1', 'aa-2', 'bb-1']) untilLost(mesh, at)
-  const order = { name: 'web', force: true }
+  const order = { name: 'aa/web', force: true }
   t.like(mesh.typed('bb-1', 'vm.failover', { ...order, to: 'bb' }), { failure: { code: 'USAGE' } })
   t.like(mesh.done('bb-1', 'vm.failover', { ...order, to: 'aa-2' }), { id, on: 'aa-2' })
   t.deepEqual(mesh.whereRuns(id), ['aa-2'])

@@ -57,7 +57,7 @@ for (const [at, lines] of [
     `snapshots, history and sole images outlast ${lines.join(', ')}`,
     played(async ({ history, run, sees }, t) => {
       await run(CREATE)
-      await run('vm protect db --every 10s --keep 24h')
+      await run('vm protect hill/db --every 10s --keep 24h')
       await sees('vm points db', /schedule/)
       await run('vm snapshot create db one')
       const before = await history()
@@ -77,7 +77,7 @@ longSerial(
   played(async ({ history, host, run, sees, stage }, t) => {
     await run('peer remove hill/hill-2 --yes')
     await run('vm create db --image guest --host hill-1')
-    await run('vm protect db --every 10s --keep 24h')
+    await run('vm protect hill/db --every 10s --keep 24h')
     await run('vm create web --image guest --host harbour-1')
     await run('vm protect web --replica hill --rpo 30s')
     await sees('vm points web', /hill-1/)
@@ -108,7 +108,7 @@ longSerial(
   played(async ({ history, run, sees }, t) => {
     await run('peer remove hill/hill-2 --yes')
     await run('vm create db --image guest --host hill-1')
-    await run('vm protect db --every 10s --keep 24h --replica harbour-2 --rpo 30s')
+    await run('vm protect hill/db --every 10s --keep 24h --replica harbour-2 --rpo 30s')
     await sees('vm points db', /harbour-2/)
     const before = await history()
     await run('vm move db --to harbour-2')
@@ -262,7 +262,7 @@ longSerial(
       [await items('fleet list'), host('hill-1').node?.context.agreement.site.state.fleets],
       [[], {}],
     )
-    await run('vm delete till --yes')
+    await run('vm delete hill/till --yes')
     await apply(file)
     t.like(await items('fleet sites'), [{ revision: 1, state: 'current' }])
   }),

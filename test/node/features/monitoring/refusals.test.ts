@@ -19,13 +19,13 @@ const leadsOut = (lines: string[], dead: string[], advice: string[]) => (t: Exec
     await run(`peer label ${host} disk=ssd`)
     await run(`vm create db --image guest --host ${host}`)
     for (const line of lines) await run(line)
-    await run('vm protect db --replica harbour-2 --rpo 30s')
+    await run(`vm protect ${host.split('-')[0]}/db --replica harbour-2 --rpo 30s`)
     await stage.until('a replica', async () => (await run('vm points db')).includes('harbour-2'))
     for (const name of dead) stage.cluster.host(name).cutPower()
     await stage.until('its loss', async () =>
       /"hostState": ?"(unreachable|lost)"/.test(await run('vm list --json')),
     )
-    for (const name of dead) await run(`peer remove ${name} --force --yes`)
+    for (const name of dead) await run(`peer remove ${name.split('-')[0]}/${name} --force --yes`)
     for (const line of advice) {
       await stage.until(line, async () => {
         const { item } = JSON.parse(await run('status --json')) as { item: { problems: ProblemView[] } }
@@ -66,7 +66,7 @@ longSerial(
 longSerial(
   'a site whose VM requires a label',
   leadsOut(
-    ['peer remove hill-2 --yes', 'vm set db --require disk=ssd'],
+    ['peer remove hill/hill-2 --yes', 'vm set db --require disk=ssd'],
     ['hill-1'],
     ['peer label harbour/harbour-1 disk=ssd', 'site recover hill --to harbour --force'],
   ),
@@ -79,7 +79,7 @@ longSerial('a site of whose log no peer has a copy', (t) => {
   pass(40_000)
   cluster.join(newBox, cluster.host('office-1'), () => {})
   pass(60_000)
-  must(ask('peer.remove', { name: 'shop-1', force: true }, 'office-1'))
+  must(ask('peer.remove', { name: 'shop/shop-1', force: true }, 'office-1'))
   for (const holder of [cluster.host('office-1'), cluster.host('kiosk-1')]) {
     wait((done) => holder.store.write(clearOps('site/shop'), true, done))
     holder.kill()
@@ -101,7 +101,7 @@ longSerial('no failover is advised before the new box leads, because it would ma
   pass(40_000)
   cluster.join(newBox, cluster.host('office-1'), () => {})
   pass(60_000)
-  must(ask('peer.remove', { name: 'shop-1', force: true }, 'office-1'))
+  must(ask('peer.remove', { name: 'shop/shop-1', force: true }, 'office-1'))
   pass(20_000)
   const holder = cluster.host('kiosk-1')
   wait<void>((done) => holder.stop(done))

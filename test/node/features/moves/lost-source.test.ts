@@ -96,7 +96,8 @@ function withoutEnds(from: string, to: string) {
   mesh.phaseIs(from, mesh.move(from, 'db', to), 'preparing')
   for (const name of [from, to]) mesh.host(name).cutPower()
   mesh.run(30_000)
-  for (const name of [from, to]) must(mesh.typed('aa-1', 'peer.remove', { name, force: true }))
+  for (const name of [from, to])
+    must(mesh.typed('aa-1', 'peer.remove', { name: `${name.slice(0, 2)}/${name}`, force: true }))
   return { id, mesh }
 }
 

@@ -172,7 +172,7 @@ long('a VM that is off is not late, also after a cut, a reboot and its start', (
   protect(mesh, { replicas: ['bb-1'], rpo: '15s' })
   mesh.value('aa-1', 'vm.stop', { name: 'web', kill: true })
   mesh.run(15_000)
-  mesh.value('bb-1', 'replica.delete', { name: 'web', dryRun: false })
+  mesh.value('bb-1', 'replica.delete', { name: 'aa/web', dryRun: false })
   mesh.run(70_000)
   t.is(held(mesh, id).length, 1, 'a replica that is lost is sent again')
   t.truthy(shown(mesh, 'bb-1').safeAt)

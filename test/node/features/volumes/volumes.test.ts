@@ -382,7 +382,7 @@ long(
     const ofFailed = [
       'vm delete harbour/new',
       'vm set harbour/db --remove-volume bb',
-      'vm set harbour/disc --remove-disk 1 --yes',
+      'vm set harbour/disc --remove-disk 1',
     ]
     const all = [...ofFailed, 'vm set harbour/web --remove-volume aa']
     await stage
@@ -390,7 +390,7 @@ long(
       .catch(async () => t.log((await run('status')).out))
     t.deepEqual(await advice('harbour-2'), all)
     t.deepEqual(await advice('hill-1'), ofFailed)
-    for (const line of all) await typed(line.replace('delete', 'delete --yes'))
+    for (const line of all) await typed(`${line} --yes`)
     await listed('aa lost - harbour-1', 'bb lost - harbour-1', 'cc lost - harbour-1')
     await stage.until('the starts', async () => !/failed|starting/.test(await typed('vm list')))
     const far = await run('vm create far --site harbour --image guest --volume aa', '', 'hill-1')
