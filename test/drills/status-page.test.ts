@@ -64,8 +64,8 @@ test('the page follows a mesh', async (t) => {
 
   await browser.run(`document.body.dispatchEvent(new KeyboardEvent('keydown', { key: '/', bubbles: true }))`)
   await browser.do('Input.insertText', { text: 'till' })
-  await shows('vm-table', 'till')
-  t.notRegex(await textOf('vm-table'), /web/)
+  await until('the filter', async () => !(await textOf('vm-table')).includes('web'), SEEN_MS)
+  t.regex(await textOf('vm-table'), /till/)
   await browser.run(`window.isSamePage = true`)
 
   const slow = ['vm', 'move', 'web', '--to', 'hill', '--mode', 'cold', '--bwlimit', '20KB', '--detach']
