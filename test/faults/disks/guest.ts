@@ -88,6 +88,11 @@ export class Guest {
     this.history.settle(found, Date.now())
   }
 
+  /** Reads all its disks, for a caller that judges them itself. */
+  read(): Promise<Disks> {
+    return this.#read(this.disks)
+  }
+
   /** The guest answers with a hash of each MiB, and is asked for its stamps only where that differs from the `likely` ones. */
   async #read(likely: Disks, signal?: AbortSignal): Promise<Stamps[]> {
     const sizes = await this.#ask('p', [], signal)

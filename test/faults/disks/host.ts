@@ -1,5 +1,5 @@
 /** A host of the lab: a peer in a network namespace, with one drive for its data folder and one for its pool `bulk`. */
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
+import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { textOf } from '../../../node/base/files.ts'
 import { signalProcess } from '../../../node/base/processes.ts'
@@ -18,6 +18,8 @@ export type Pool = 'default' | 'bulk'
 
 /** The folder of the disks of a VM, or of its synchronous copy. */
 export type DiskFolder = { readonly path: string; readonly name: string; readonly pool: Pool }
+
+type Settings = { uuid: string; cpus: number; memoryMiB: number; macs: string[] }
 
 export class Host {
   readonly name: string
@@ -83,6 +85,31 @@ export class Host {
         const processes = await readProcesses(machineFolder(join(this.peer.folder, kind), name))
         if (processes !== undefined) await signalProcess(processes.guest, 'SIGKILL')
       }
+  }
+
+  /** Returns the id of the process of a guest, or undefined if it has none here. */
+  async processOf(vm: string): Promise<number | undefined> {
+    for (const kind of ['machines', 'containers']) {
+      const pid = (await readProcesses(machineFolder(join(this.peer.folder, kind), vm)))?.guest.pid
+      if (pid !== undefined && existsSync(`/proc/${pid}`)) return pid
+    }
+    return undefined
+  }
+
+  /** Reads the settings of a VM from the command line of its QEMU, so that they do not depend on what the peer says. */
+  async settingsOf(vm: string): Promise<Settings> {
+    const line = readFileSync(`/proc/${await this.processOf(vm)}/cmdline`, 'utf8').replaceAll('\0', ' ')
+    const find = (pattern: RegExp): string => {
+      const [, value] = pattern.exec(line) ?? []
+      if (value === undefined) throw new Error(`the QEMU of ${vm} at ${this.name} lacks ${pattern.source}`)
+      return value
+    }
+    return {
+      uuid: find(/ -uuid (\S+)/),
+      cpus: Number(find(/ -smp cpus=(\d+)/)),
+      memoryMiB: Number(find(/ -m size=(\d+)M/)),
+      macs: line.match(/(?<=,mac=)[\da-f:]+/g) ?? [],
+    }
   }
 
   /**

@@ -12,6 +12,7 @@ import { runWithNfs } from '../../lab/user-mode-host.ts'
 import { layoutOf, SITES, TIERS } from './layout.ts'
 import { type Run, runOnce } from './run.ts'
 import { STEPS } from './steps/all.ts'
+import { CLAIM_STEPS } from './steps/claims.ts'
 
 const USAGE = `npm run faults -- disks [--seed S] [--minutes N] [--steps N] [--thresholds lowered|shipped]
     [--only STEPS] [--more STEPS] [--without STEPS] [--checkout [HOST=]FOLDER | --nfs] [--third-site]
@@ -20,13 +21,15 @@ hosts: ${Object.keys(SITES).join(', ')}
 steps, with commas between them: ${Object.keys(STEPS).join(', ')}
 `
 const ROOT = join(import.meta.dirname, '../../..')
+/** Most of these steps take a minute, in which a short run would meet several other kinds. */
+const WITHOUT_CLAIMS = `--without ${Object.keys(CLAIM_STEPS).join(',')}`
 /**
  * With their set-up and their last checks these take about ten minutes. A slow machine takes fewer steps, and a fast one no others. The
  * shipped thresholds get the steps that depend most on merges.
  */
 const CI_RUNS = [
-  '--seed 4 --minutes 3 --steps 13',
-  '--seed 5 --minutes 3 --steps 9',
+  `--seed 4 --minutes 3 --steps 13 ${WITHOUT_CLAIMS}`,
+  `--seed 5 --minutes 3 --steps 9 ${WITHOUT_CLAIMS}`,
   '--seed 3 --minutes 2 --steps 6 --thresholds shipped --only create,move-live,power-cut,restore,small-disk,takeover-automatic',
 ]
 /** `--more` puts a step into the deck this many times as often. */

@@ -10,6 +10,7 @@ import { type HostPlan, TIERS } from './layout.ts'
 import { countMerges } from './merges.ts'
 import { checkRoomComesBack } from './room.ts'
 import { FAULTS, STEPS } from './steps/all.ts'
+import { tryAllIsWell } from './steps/claims.ts'
 import type { Step } from './steps/step.ts'
 import { World } from './world.ts'
 
@@ -49,6 +50,7 @@ export async function runOnce(run: Run, print: Print): Promise<boolean> {
     using _ = countMerges(world)
     await takeSteps(world, run, print)
     await checkAll(world, 'at the end')
+    await tryAllIsWell(world)
     for (const guest of world.guests) await checkSnapshots(world, guest)
     print(await checkRoomComesBack(world))
     world.checkPeers()
@@ -91,6 +93,7 @@ async function takeSteps(world: World, run: Run, print: Print): Promise<void> {
     const startedMs = Date.now()
     world.note(`step ${number}: ${name}`)
     world.dice = random(run.seed, `step ${number}`)
+    world.dryRunDice = random(run.seed, `dry runs of step ${number}`)
     const wantsMerge = world.dice.chance(0.2) || tally.stepsInMerges < tier.mergingShare * number
     try {
       const guest = await guestFor(world, step)

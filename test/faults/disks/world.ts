@@ -5,9 +5,11 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Method } from '../../../node/rpc/operations.ts'
 import type { StatusView, VmView } from '../../../node/rpc/views.ts'
+import { takes } from '../../../simulator/chain/operator.ts'
 import { type Random, random } from '../../../simulator/random.ts'
 import { Mesh, type Ran } from '../../e2e/support.ts'
 import { type Lab, openLab } from '../../lab/lab.ts'
+import { attemptAfterDryRun } from './dry-runs.ts'
 import type { Guest } from './guest.ts'
 import { buildBootProgram } from './guest/programs.ts'
 import { type Expected, whyWrong } from './history.ts'
@@ -38,6 +40,8 @@ const PASSING = new Set([
   'SITE_JUST_SILENT',
   'FEATURE_OFF',
 ])
+/** Of the commands that have a dry run, this share is typed with it first. */
+const DRY_RUN_SHARE = 0.3
 const COMMAND_MINUTES = 8
 const COMMAND_START_MS = 250
 const RETRY_MS = 1_000
@@ -57,6 +61,8 @@ export class World {
   readonly bootProgram = buildBootProgram(this.mesh.folder)
   /** Each step gets its own, so that what one step draws does not depend on how long another took. */
   dice: Random = random(0, 'set-up')
+  /** It decides which commands get a dry run, so that dry runs do not change what the steps draw. */
+  dryRunDice: Random = random(0, 'dry runs')
   /** Whether the step in progress is to begin during a merge, and whether it has. */
   merging: 'no' | 'wanted' | 'begun' = 'no'
   /** Lines of the peers' logs that match are no errors, because the lab has caused them. */
@@ -129,7 +135,9 @@ export class World {
 
   /** Types a command once. Its outcome is the caller's to judge, unless it is a bug. */
   async attempt(line: string, at = this.#anyHost()): Promise<Ran> {
-    const words = [...line.split(' '), '--verbose', '-o', 'json', '--timeout', `${COMMAND_MINUTES}m`]
+    // The requests that `--verbose` prints are no part of what a dry run tells its user.
+    const verbose = line.endsWith('--dry-run') ? [] : ['--verbose']
+    const words = [...line.split(' '), ...verbose, '-o', 'json', '--timeout', `${COMMAND_MINUTES}m`]
     this.note(`${at.name}$ godwit ${line}`)
     this.#holdMerge()
     const ran = await this.mesh.godwit(at.peer, words, { limitMs: (COMMAND_MINUTES + 1) * 60_000 })
@@ -144,12 +152,15 @@ export class World {
   async type(line: string, at = this.#anyHost()): Promise<string> {
     let ran: Ran | undefined
     const failure = (): Error => new Error(`godwit ${line} fails at ${at.name}: ${ran && whyFailed(ran)}`)
+    // The merge that a command is to meet would end during its dry run.
+    const hasDryRun =
+      this.mergingHost === undefined &&
+      takes(line.split(' '), '--dry-run') &&
+      this.dryRunDice.chance(DRY_RUN_SHARE)
     const isOver = async (): Promise<boolean> => {
-      ran = await this.attempt(line, at)
-      const code = ran.error?.code ?? ''
-      if (ran.code === 0 || !(PASSING.has(code) || isNotHeardYet(ran) || isTooSlowToGreet(ran, at)))
-        return true
-      this.tally.refusals.add(`${line.split(' ', 2).join(' ')} (${code})`)
+      ran = await (hasDryRun ? attemptAfterDryRun(this, line, at) : this.attempt(line, at))
+      if (!this.isPassing(ran, at)) return true
+      this.tally.refusals.add(`${line.split(' ', 2).join(' ')} (${ran.error?.code})`)
       await sleep(RETRY_MS)
       return false
     }
@@ -158,6 +169,14 @@ export class World {
     })
     if (ran?.code !== 0) throw failure()
     return ran.out
+  }
+
+  /** Whether a command was refused for a reason that passes by itself. */
+  isPassing(ran: Ran, at: Host): boolean {
+    return (
+      ran.code !== 0 &&
+      (PASSING.has(ran.error?.code ?? '') || isNotHeardYet(ran) || isTooSlowToGreet(ran, at))
+    )
   }
 
   /** Asks a peer without the cost of a command, and again until it answers. */

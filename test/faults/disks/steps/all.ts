@@ -1,5 +1,6 @@
 /** All steps of the lab, by name. */
 import { BACKUP_STEPS } from './backups.ts'
+import { CLAIM_STEPS } from './claims.ts'
 import { CRASH_STEPS } from './crashes.ts'
 import { DAMAGE_STEPS } from './damage.ts'
 import { DISK_STEPS } from './disks.ts'
@@ -21,5 +22,6 @@ export const STEPS: Steps = {
   ...STANDBY_STEPS,
   ...EARLY_STEPS,
   ...BACKUP_STEPS,
+  ...CLAIM_STEPS,
   ...FAULTS,
 }

@@ -1,4 +1,5 @@
 /** Steps with standbys and replicas. A takeover has to succeed while the lost host is still down, and so without its data. */
+import { whySettingsDiffer } from '../claims.ts'
 import { checkPoint } from '../exports.ts'
 import type { Guest } from '../guest.ts'
 import { adopt, busily, checkAll, deleteGuest, moveTo } from '../guests.ts'
@@ -37,11 +38,27 @@ async function takeOver(world: World, guest: Guest, failover: 'manual' | 'automa
   await perhapsInMerge(world, guest, world.dice.pick([guest.host, standby]))
   // On a slow machine the guest may have gone on without its copy for a while.
   await untilInSync(world, guest, failover)
-  await guest.host.cutPower()
-  if (failover === 'manual') await world.type(`vm failover ${guest.id} --force --yes`, standby)
+  if (failover === 'automatic') await pullPlug(world, guest, [guest.host], standby)
+  else {
+    await guest.host.cutPower()
+    await world.type(`vm failover ${guest.id} --force --yes`, standby)
+  }
   await checkTakenOver(world, guest, standby, guest.expected)
   // What the standby has left in the folder of the disks shows only in the second merge after the takeover.
   for (const _ of [1, 2]) await mergeUntil(world, guest, 'merged')
+}
+
+/** Cuts the power of some hosts under a VM that is called armed. It has to start at `heir` by itself, with its settings. */
+async function pullPlug(world: World, guest: Guest, hosts: readonly Host[], heir: Host): Promise<void> {
+  const settings = await guest.host.settingsOf(guest.id)
+  await Promise.all(hosts.map((host) => host.cutPower()))
+  const whyFalse = await guest
+    .until(`to run at ${heir.name}`, ({ host, state }) => host === heir.name && state === 'running')
+    .then(
+      async () => whySettingsDiffer(settings, await heir.settingsOf(guest.id)),
+      (error: Error) => error.message,
+    )
+  world.tally.judge('armed', guest.name, whyFalse)
 }
 
 async function checkTakenOver(world: World, guest: Guest, by: Host, expected: Expected): Promise<void> {
@@ -81,7 +98,7 @@ async function untilArmedForSite(guest: Guest): Promise<void> {
   )
 }
 
-const someHolder = (world: World, guest: Guest): Host =>
+export const someHolder = (world: World, guest: Guest): Host =>
   world.dice.pick([world.hill, world.partnerOf(guest.host)])
 
 export const STANDBY_STEPS: Steps = {
@@ -179,7 +196,7 @@ export const STANDBY_STEPS: Steps = {
       await perhapsInMerge(world, guest)
       // The writes for a merge may make the replica late, which disarms the VM for a while.
       await untilArmedForSite(guest)
-      await Promise.all(harbour.map((host) => host.cutPower()))
+      await pullPlug(world, guest, harbour, hill)
       await checkTakenOver(world, guest, hill, guest.history.between(sinceMs))
       await mergeUntil(world, guest, 'merged')
       await untilArmedForSite(guest)
