@@ -42,8 +42,10 @@ static inline u32 inl(u16 port) { u32 value; __asm__ volatile("inl %1,%0" : "=a"
 #define HEADER 0x110000u
 #define STATUS (HEADER + 16)
 #define RANGE (HEADER + 32)
-#define STATE ((struct { u32 is_attached[DISKS], boot, previous, failed, line[8], words; } *)0x120000)
+#define STATE ((struct { u32 is_attached[DISKS], boot, previous, failed, line[8], words, balloon, given, used; } *)0x120000)
 #define INTERRUPTS 0x130000u
+#define BALLOON_RING 0x140000u
+#define STATISTIC 0x150000u
 #define DATA 0x200000u
 #define REGISTERS(disk) (0xd0000000u + (disk) * 0x100000)
 
@@ -152,6 +154,31 @@ static void hear(u32 c) {
   }
 }
 
+/* Sets up the balloon at 00:07 with its queue of statistics. A drill passes only a guest that gives such a sign of life. */
+static void attach_balloon(void) {
+  enum { DEVICE = 7 << 11, STATISTICS = 2 };
+  if (pci(DEVICE) != 0x10021af4) return;
+  u32 port = STATE->balloon = pci(DEVICE + 0x10) & 0xfffc;
+  /* The balloon gets ports, memory and DMA, but no interrupts. */
+  set_pci(DEVICE + 4, 0x407);
+  for (u32 at = BALLOON_RING; at < STATISTIC + 16; at += 4) M32(at) = 0;
+  /* A reset, the feature of statistics, and their queue, whose size depends on the version of QEMU. */
+  outb(port + 18, 0); outb(port + 18, 3); outl(port + 4, 1 << 1);
+  outw(port + 14, STATISTICS); outl(port + 8, BALLOON_RING >> 12);
+  u32 size = inw(port + 12);
+  STATE->given = BALLOON_RING + 16 * size + 2;
+  STATE->used = ((STATE->given + 2 * size + 4 + 0xfff) & ~0xfff) + 2;
+  describe(BALLOON_RING, STATISTIC, 10, 0, 0);
+  outb(port + 18, 7);
+}
+
+/* QEMU asks for statistics by returning their buffer, and the guest answers by giving the buffer back. */
+static void answer_balloon(void) {
+  if (!STATE->balloon || M16(STATE->used) != M16(STATE->given)) return;
+  M16(STATE->given)++;
+  outw(STATE->balloon + 16, 2);
+}
+
 static void power_off(void) {
   for (int disk = 0; disk < DISKS; disk++)
     if (STATE->is_attached[disk]) flush(disk);
@@ -173,9 +200,11 @@ void start(void) {
   outb(SERIAL + 3, 0x80); outb(SERIAL, 1); outb(SERIAL + 1, 0); outb(SERIAL + 3, 3);
   outb(SERIAL + 2, 0xc1); outb(SERIAL + 4, 11); outb(SERIAL + 1, 1);
   outw(ACPI, POWER_BUTTON); outw(ACPI + 2, POWER_BUTTON);
+  attach_balloon();
   put('\n'); put('+'); put('\n');
   for (;;) {
     if (inw(ACPI) & POWER_BUTTON) power_off();
+    answer_balloon();
     if (inb(SERIAL_STATUS) & 1) hear(inb(SERIAL));
     else await_interrupt();
   }
