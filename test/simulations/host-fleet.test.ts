@@ -186,6 +186,8 @@ longSerial(
       t.regex(await fleet.type('fleet rollback hosts --yes', 2), /--sign-with/)
       await fleet.type('fleet rollback hosts --yes --sign-with key --wait')
       await fleet.untilAllHave('v2')
+      // The hosts keep their release only once they have heard that it is stable.
+      await fleet.terminals.sleep(30_000)
       await fleet.type('fleet delete hosts --yes')
     })
   },

@@ -97,7 +97,7 @@ long('vm protect says why a VM is not armed, and fails when no host can hold the
     for (const name of ['web', 'db']) await near(`vm create ${name} --image guest`)
     await near('vm move web --to hill')
     t.regex(
-      await far('vm protect harbour/web --rpo 0 --failover automatic'),
+      await far('vm protect web --rpo 0 --failover automatic'),
       /^exit 0.*is in sync.*web is not armed: .*Add a witness/s,
     )
     await near('vm move db --to hill/hill-1')
