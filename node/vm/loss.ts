@@ -94,7 +94,8 @@ export function lostMsFrom(losses: Losses | undefined, pointMs: number, heardMs:
   const isLast = Object.values(losses ?? {}).some(
     ({ at, wasCurrent }) => wasCurrent && Date.parse(at ?? '') === pointMs,
   )
-  return isLast ? 0 : Math.max(0, Math.round(heardMs - pointMs))
+  // A guest has run on after a point that is newer than its last report, too.
+  return isLast ? 0 : Math.max(1_000, Math.round(heardMs - pointMs))
 }
 
 /** Returns the seconds of writes that a loss costs: Infinity for the whole VM, and NaN if that is unknown. */

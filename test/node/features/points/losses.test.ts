@@ -1,5 +1,6 @@
 /** What peers say that a VM would lose, and that it comes true. */
 import test from 'ava'
+import { lostMsFrom } from '../../../../node/vm/loss.ts'
 import type { VmView } from '../../../../node/rpc/views.ts'
 import { TypedMesh } from '../../typed-mesh.ts'
 
@@ -76,4 +77,8 @@ test('a stopped VM with a standby is not called wholly lost', async (t) => {
   await mesh.type('vm protect web --rpo 0')
   await mesh.type('vm stop web')
   t.is(mesh.losses(), 'unknown, whole')
+})
+
+test('a running VM loses some writes also with a point that is newer than its last report', (t) => {
+  t.true(lostMsFrom(undefined, 5_000, 4_000) > 0)
 })
