@@ -36,10 +36,12 @@ export function canBeArmed(shops: Shops, { site, spec }: Vm): boolean {
   return spec.protect?.rpo === '0' && hosts.length === 3 && !isChoosy && spec.dependsOn.length === 0
 }
 
+type Named = { readonly name: string }
+
 /** Returns whether a problem in `status` refers to a VM, either by name or as a problem of the VM's whole host or site. */
 export function names(
   { kind, level, next, text, title, vms = [] }: ProblemView,
-  { address, host, record, site }: Vm,
+  { address, host, record, site }: Pick<Vm, 'address' | 'site'> & { host: { terms: Named }; record: Named },
 ): boolean {
   // These two kinds of `status` message report a past event, not a current problem.
   if (kind === 'taken-over' || kind === 'recovered-site') return false

@@ -6,7 +6,6 @@ import type { StatusView, VmView } from '../../../../node/rpc/views.ts'
 import { LEASE_MS } from '../../../../protocols/limits.ts'
 import { names } from '../../../../simulator/chain/checkers/health.ts'
 import { isBounded } from '../../../../simulator/chain/claims/losses.ts'
-import type { Vm } from '../../../../simulator/chain/shops.ts'
 import {
   type Processes,
   whyDrainIsFalse,
@@ -79,7 +78,7 @@ export async function tryAllIsWell(world: World): Promise<void> {
       const { spec, vm } = await world.ask<Answer<'vm.show'>>(at, 'vm.show', { name: id })
       const { host, site } = vm
       const named = { address: `${site}/${name}`, site, host: { terms: { name: host } }, record: { name } }
-      if (!problems.some((problem) => names(problem, named as Vm)))
+      if (!problems.some((problem) => names(problem, named)))
         verdicts.push([name, whyNotWell(vm, Boolean(spec.protect?.replicas?.length))])
     }
     return haveHeld()
