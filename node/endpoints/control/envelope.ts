@@ -41,14 +41,16 @@ export function envelope(kind: string, answer: unknown, asOf: string): Envelope 
   const ages = items.map(ageOf)
   const staleMs = Math.max(0, ...ages)
   // An item's own `stale` flag takes precedence, because replicated state without a leader is stale at any age.
-  const stale = items.filter((item, at) => isStale(item) ?? (ages[at] ?? 0) > STALE_MS).length
+  const staleAges = ages.filter((age, at) => isStale(items[at]) ?? age > STALE_MS)
+  const stale = staleAges.length
+  const oldestMs = Math.max(0, ...staleAges)
   const warnings =
     stale === 0
       ? []
-      : staleMs === 0
+      : oldestMs === 0
         ? [`the current state of ${stale} of ${items.length} is unknown`]
         : [
-            `${list ? `${stale} of ${items.length} are` : 'parts of this are'} ${Math.ceil(staleMs / 1_000)} s old and may have changed`,
+            `${list ? `${stale} of ${items.length} are` : 'parts of this are'} ${Math.ceil(oldestMs / 1_000)} s old and may have changed`,
           ]
   return { schema: SCHEMA, kind, ...(list ? { items } : { item: answer }), warnings, asOf, staleMs }
 }
