@@ -259,7 +259,8 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: false,
     exit: 1,
     say: (f) => `backups in ${f.place} are damaged: ${f.why}`,
-    next: (f) => `godwit backup verify ${f.place}, then a new backup: it writes again what is damaged`,
+    next: (f) =>
+      `godwit backup verify ${f.place}, then a new backup, which writes damaged data again; backup prune with a VM and --point deletes what stays damaged`,
   },
   DRILL_FAILED: {
     retry: false,

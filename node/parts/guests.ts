@@ -44,7 +44,7 @@ import { Points } from '../features/points/host/points.ts'
 import { changesFor, sourcesIn } from '../vm/disk-slots.ts'
 import { peersNamed } from '../state/replica-targets.ts'
 import { specOf } from '../vm/stored-spec.ts'
-import type { VmMarks } from '../vm/vm-marks.ts'
+import type { ConfirmedCopy, VmMarks } from '../vm/vm-marks.ts'
 import { takeoverMark } from '../vm/takeover.ts'
 import type { Pairs } from '../features/failover/roles.ts'
 import { pairsOf } from '../features/failover/setup.ts'
@@ -365,7 +365,6 @@ export class Guests {
       readyCards: (...args) => this.#deps.handOver().ready(...args),
       protectionOf: (vm) => ({
         ...this.#withFindings(vm, this.#pointMarksOf(vm)),
-        ...this.backupTurns.marksOf(vm),
         ...deviceMark(vm, this.vms, this.#ports.drivers),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
         copy: this.pairs.markOf(vm),
@@ -430,20 +429,21 @@ export class Guests {
   /** Adds a VM's findings to its marks, and its scheduled backups to its copies, unless a finding speaks against them. */
   #withFindings(vm: VmId, { copies: replicas = [], ...marks }: VmMarks): VmMarks {
     const { mesh } = this.#deps.agreement
-    const backups = this.backupTurns
-      .newestOf(vm)
-      .filter(({ rule }) => !this.findings.doubts(vm, rule.to))
-      .flatMap(({ rule: { to, via }, ...newest }) =>
-        peersNamed(mesh.state, via, this.#identity.site).map(
-          (holder) =>
-            ({ kind: 'backup', holder, ...newest, ...(!to.startsWith('/') && { isRemote: true }) }) as const,
-        ),
-      )
-    // No drill could disprove the fault of replicas that have ended.
-    const { replicaFault, ...found } = this.findings.marksOf(vm)
+    const grant = this.vms.grantOf(vm)
+    const backups = ((grant && this.points.ruleOf(grant).backups) ?? []).flatMap((rule): ConfirmedCopy[] => {
+      const newest = this.findings.doubts(vm, rule.to) ? undefined : this.backupTurns.newestOf(vm, rule)
+      const writers = peersNamed(mesh.state, rule.via, this.#identity.site)
+      const where = !rule.to.startsWith('/') && { isRemote: true }
+      return newest ? writers.map((holder) => ({ kind: 'backup', holder, ...newest, ...where })) : []
+    })
+    const { backupFault: found, bootUnseen, replicaFault } = this.findings.marksOf(vm)
+    const { backupFault: scheduled } = this.backupTurns.marksOf(vm)
     return {
       ...marks,
-      ...found,
+      // Backups that cannot be restored are graver than any fault of a schedule.
+      backupFault: found?.kind === 'verify' ? found : (scheduled ?? found),
+      bootUnseen,
+      // No drill could disprove the fault of replicas that have ended.
       ...(replicas.length > 0 && { replicaFault }),
       copies: [...replicas, ...backups],
     }

@@ -58,7 +58,7 @@ export type ConfirmedCopy = {
   readonly isCurrent?: boolean | undefined
   /** Whether the copy is in a bucket, and so on no host. */
   readonly isRemote?: boolean | undefined
-  /** Whether the writer of a backup cannot say at present that the repository has it. */
+  /** Whether it cannot be confirmed at present, as after a restart, or while a repository has a fault. */
   readonly isUnconfirmed?: boolean | undefined
 }
 

@@ -29,7 +29,7 @@ const ANY_VM: ArgumentRow = {
 }
 const CHECK: OptionRow = {
   flags: '--check <command>',
-  summary: "what a drill runs through the guest's agent; without it the guest only has to keep running",
+  summary: "what a drill runs through the guest's agent; without it the guest has to give a sign of life",
 }
 
 export const BACKUP_COMMANDS: readonly Command[] = [

@@ -98,6 +98,7 @@ const PLACES_AT_ONCE = 4
 const LATE_MS = 10_000
 
 export const msOf = (span: string): number => parseSpan(span)?.ms ?? Infinity
+const askingKey = ({ rule, vm }: Omit<Wanted, 'name'>): string => `${vm} ${rule.via} ${rule.to}`
 const askMsOf = (rule: BackupRule): number => Math.min(ASK_MS, msOf(rule.every) / 5)
 
 export class BackupTurns {
@@ -132,16 +133,14 @@ export class BackupTurns {
   }
 
   /**
-   * Returns the newest backup of a VM of this host in each repository whose last drill has not failed. It is unconfirmed
+   * Returns the newest backup of a VM of this host in a rule's repository, unless its last drill has failed. It is unconfirmed
    * while its writer has not answered, or has a fault.
    */
-  newestOf(vm: VmId): { rule: BackupRule; atMs: number; isUnconfirmed?: boolean }[] {
-    return [...this.#asking.values()].flatMap(({ isAnswered, newestMs, wanted, whys }) => {
-      const hasNone = isAnswered && newestMs === undefined && whys.backup === ''
-      if (wanted.vm !== vm || hasNone || whys.drill !== '') return []
-      const isUnconfirmed = !isAnswered || whys.backup !== ''
-      return { rule: wanted.rule, atMs: newestMs ?? 0, ...(isUnconfirmed && { isUnconfirmed }) }
-    })
+  newestOf(vm: VmId, rule: BackupRule): { atMs: number; isUnconfirmed?: boolean } | undefined {
+    const { isAnswered, newestMs, whys } = this.#asking.get(askingKey({ vm, rule })) ?? {}
+    if (whys?.drill) return undefined
+    if (!isAnswered || whys?.backup) return { atMs: newestMs ?? 0, isUnconfirmed: true }
+    return newestMs === undefined ? undefined : { atMs: newestMs }
   }
 
   get isAsking(): boolean {
@@ -158,7 +157,7 @@ export class BackupTurns {
    */
   toAsk(all: readonly Wanted[]): (Wanted & { readonly answered: Done<Answer> })[] {
     const nowMs = this.#clock.nowMs()
-    const byKey = new Map(all.map((each) => [`${each.vm} ${each.rule.via} ${each.rule.to}`, each]))
+    const byKey = new Map(all.map((each) => [askingKey(each), each]))
     for (const key of this.#asking.keys()) if (!byKey.has(key)) this.#asking.delete(key)
     return [...byKey].flatMap(([key, wanted]) => {
       const asking = this.#asking.get(key) ?? {
@@ -297,7 +296,7 @@ export class BackupTurns {
 
   /**
    * Makes all backups to a repository due at once. Call it when an operator has given the repository new credentials or
-   * a new disk, or has deleted backups.
+   * a new disk, has deleted backups, or may have found a fault.
    */
   retry(place: string): void {
     for (const [key, turn] of this.#turns)

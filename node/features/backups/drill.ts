@@ -11,6 +11,7 @@ import type { Backup } from '../../../storage/backup/backups.ts'
 import { attempt, poll, type Routine } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
+import { findVm } from '../../toolkit/lookup.ts'
 import { createFrom } from '../points/copy.ts'
 import { describePoint } from '../points/point-jobs.ts'
 import { readBackup, startVmJob, whyNotRestored } from './backup-jobs.ts'
@@ -34,11 +35,26 @@ type Order = { readonly path: string; readonly check?: string | undefined }
 
 export const BACKUP_DRILL = {
   *'backup.drill'(context, { params }) {
-    const { backup, site } = yield* findBackup(context, params)
+    const found = yield* attempt(findBackup(context, params))
+    if (!found.ok) noteUntried(context, params, found)
+    const { backup, site } = must(found)
     const vm = { name: backup.point.name, site }
     return yield* startVmJob(context, 'drill', vm, (job) => drill(context, job, backup, params))
   },
 } satisfies Handlers
+
+/** Records that a drill has not got as far as choosing a backup, if the repository is at fault. */
+function noteUntried(
+  context: Context,
+  { name, path }: { name: string; path: string },
+  outcome: Outcome<unknown>,
+): void {
+  // The schedules look at the repository again, and so learn at once if it is gone or empty.
+  context.backupTurns.retry(path)
+  const vm = findVm(context, name)
+  if (vm.ok && !outcome.ok && outcome.failure.code === 'BACKUP_DAMAGED')
+    noteOutcome(context, vm.value.id, { kind: 'drill', to: path }, outcome)
+}
 
 export function* drill(context: Context, job: Job, backup: Backup, order: Order): Routine<JobResult> {
   const { clock, events } = context.ports

@@ -10,7 +10,7 @@ import { CLOCK_SET_MS, CLOCK_SLACK_MS, isPostdated } from '../../../protocols/da
 import { siteIdOfVm, type VmId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { comparePoints } from '../../../protocols/points.ts'
-import type { Backup } from '../../../storage/backup/backups.ts'
+import type { Backup, Listing } from '../../../storage/backup/backups.ts'
 import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import { msOfUlid } from '../../base/ulid.ts'
@@ -226,6 +226,9 @@ export type Chosen = { readonly backup: Backup; readonly site: string; readonly 
  */
 export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
   const { backups, unreadable } = yield* repositoryAt(context, asked.path).list()
+  const damaged = onlyDamaged(context, { backups, unreadable }, asked.name)
+  if (damaged !== undefined && asked.point === undefined)
+    refuse({ code: 'BACKUP_DAMAGED', place: asked.path, why: `no backup of ${asked.name} can be read` })
   const backup = yield* chooseBackup(context, backups, asked)
   const { id, vm } = backup.point
   // Only the date in its id tells the age of a damaged backup record. If that date or the chosen backup's date is
@@ -242,6 +245,19 @@ export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
   const twins = savedVms(context, backups).filter((each) => isSameMachine(each.id, vm))
   const { site } = twins.find((each) => each.id === vm) as Saved
   return { backup, site, twins: twins.map((each) => each.id) }
+}
+
+export const vmOfRecord = (record: string): VmId => record.split('/')[1] ?? ''
+
+/** Returns the id of the VM with this name, if it has backups and the record of each is damaged. */
+export function onlyDamaged(
+  context: Context,
+  { backups, unreadable }: Listing,
+  typed: string,
+): VmId | undefined {
+  const found = findVm(context, typed)
+  if (!found.ok || backups.some(({ point }) => point.vm === found.value.id)) return undefined
+  return unreadable.map(vmOfRecord).find((vm) => vm === found.value.id)
 }
 
 /** Groups backups by VM. The VMs are in the order of their first backups. */

@@ -1,6 +1,6 @@
 /** Implements the commands on a whole backup repository: opening and disconnecting it, `backup list` and `backup prune`. */
 import { misdated } from '../../../protocols/dates.ts'
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Backup, Listing, Named } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
@@ -28,8 +28,9 @@ const KEPT_VERSIONS =
 export const BACKUP_UPKEEP = {
   *'backup.open'(context, { params: { path, ...opening } }) {
     const { peerName, siteName } = context.config.identity
-    const { isFresh, key = '' } = yield* repositoryAt(context, path).open(opening)
-    if (opening.writes) context.backupTurns.retry(path)
+    const opened = yield* attempt(repositoryAt(context, path).open(opening))
+    if (opening.writes || !opened.ok) context.backupTurns.retry(path)
+    const { isFresh, key = '' } = must(opened)
     return { key, isFresh, via: `${siteName}/${peerName}` }
   },
 

@@ -9,15 +9,18 @@ import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
 import { taskOf } from './backup-jobs.ts'
 import { noteOutcome } from './finding-reports.ts'
 import { repositoryAt } from './repository.ts'
-import { matching } from './selection.ts'
+import { matching, onlyDamaged, vmOfRecord } from './selection.ts'
 import { describe } from './upkeep.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const BACKUP_VERIFICATION = {
   *'backup.verify'(context, { params: { name, path } }) {
+    // The schedules look at the repository again, and so learn at once if it is gone or empty.
+    context.backupTurns.retry(path)
     const all = yield* repositoryAt(context, path).list()
-    const backups = matching(context, all.backups, path, name)
-    const vms = new Set(backups.map(({ point }) => point.vm))
+    const damaged = name && onlyDamaged(context, all, name)
+    const backups = damaged ? [] : matching(context, all.backups, path, name)
+    const vms = new Set(damaged ? [damaged] : backups.map(({ point }) => point.vm))
     const unreadable = all.unreadable.filter((record) => name === undefined || vms.has(vmOfRecord(record)))
     const listing = { backups, unreadable }
     // A VM whose damaged backups were all pruned has nothing left to find.
@@ -41,8 +44,6 @@ export const BACKUP_VERIFICATION = {
 export function* verify(context: Context, job: Job, place: string, listing: Listing): Routine {
   refuseIf(damageIn(place, listing, yield* repositoryAt(context, place).verify(listing.backups, taskOf(job))))
 }
-
-const vmOfRecord = (record: string): VmId => record.split('/')[1] ?? ''
 
 const ofVm = ({ backups, unreadable }: Listing, vm: VmId): Listing => ({
   backups: backups.filter(({ point }) => point.vm === vm),

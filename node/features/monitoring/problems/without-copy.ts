@@ -6,9 +6,10 @@ import { isLost, placeOf } from './row.ts'
 const NAMED_MAX = 100
 
 export function withoutCopyOf(vms: readonly VmView[]): Pick<StatusView, 'withoutCopy'> {
-  // A VM whose host is lost is a problem already.
+  // A VM whose host is lost, or whose backups have a fault, is a problem already.
   const found = vms.filter(
-    (vm) => vm.loss?.host.kind === 'whole' && !vm.expendable && !vm.deleting && !isLost(vm),
+    (vm) =>
+      vm.loss?.host.kind === 'whole' && !vm.expendable && !vm.backupFault && !vm.deleting && !isLost(vm),
   )
   return found.length === 0
     ? {}

@@ -28,7 +28,7 @@ import { uniqueName } from '../../../state/peer-names.ts'
 import { ask } from '../../../toolkit/ask.ts'
 import { DEFAULT_KEEP, DEFAULT_RPO, historyMsOf, rpoMsOf } from '../../../vm/protection.ts'
 import type { Protection } from '../../../vm/spec-protection.ts'
-import type { VmMarks } from '../../../vm/vm-marks.ts'
+import type { ConfirmedCopy, VmMarks } from '../../../vm/vm-marks.ts'
 import type { CapturerPorts } from './capturer.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { holdersFor, inOrderFor } from '../../../state/replica-targets.ts'
@@ -58,6 +58,9 @@ export type SenderPorts = Pick<CapturerPorts, 'drivers' | 'use'> & {
 
 /** `host` is the VM's old host, which has most of its data. `heldAt` names a site that gets no replica for now. */
 type FormerHome = { readonly host: PeerId | undefined; readonly heldAt: string | undefined }
+
+/** The time after a start of the peer in which a stored receipt may still turn out to belong to its VM's rule. */
+const START_MS = 60_000
 
 /**
  * The record that another peer has stored a recovery point as a replica. It is kept on disk, so that a host that
@@ -148,6 +151,7 @@ export class ReplicaSender {
   readonly #resolver: Resolver
   readonly #runner: Runner
   readonly #streams = new Map<VmId, Stream[]>()
+  readonly #startedMs: number
   /** The records of which holder has which replica (receipts) that were loaded at startup and have no `Stream` yet. */
   #recovered: Receipt[]
 
@@ -162,6 +166,7 @@ export class ReplicaSender {
     this.#holdings = holdings
     this.#schedule = schedule
     this.#runner = new Runner(ports.clock)
+    this.#startedMs = ports.clock.nowMs()
     this.#recovered = ports.store.recovered(key('receipt')).map(([, value]) => receiptRecord.decode(value))
   }
 
@@ -195,17 +200,14 @@ export class ReplicaSender {
     const safeMs = Math.max(...streams.map(({ receipt }) => receipt?.atMs ?? -Infinity))
     const late = streams.find(({ isLate }) => isLate)
     const isOff = this.#schedule.isUnchanged(vm) && this.#ports.vms.machineOf(vm) === undefined
+    const copyOf = ({ atMs, holder }: Receipt): ConfirmedCopy => ({ kind: 'replica', holder, atMs })
+    const confirmed = streams.flatMap(({ isCurrent, receipt }) =>
+      receipt ? { ...copyOf(receipt), ...(isOff && isCurrent && { isCurrent }) } : [],
+    )
+    const isStarting = this.#ports.clock.nowMs() < this.#startedMs + START_MS
+    const earlier = isStarting ? this.#recovered.filter((each) => each.vm === vm) : []
     return {
-      copies: streams.flatMap(({ isCurrent, receipt }) =>
-        receipt
-          ? {
-              kind: 'replica',
-              holder: receipt.holder,
-              atMs: receipt.atMs,
-              ...(isOff && isCurrent && { isCurrent }),
-            }
-          : [],
-      ),
+      copies: [...confirmed, ...earlier.map((each) => ({ ...copyOf(each), isUnconfirmed: true }))],
       ...(safeMs >= 0 && { safeAt: new Date(safeMs).toISOString() }),
       ...(late && { unprotected: { kind: 'late', ...forGossip(this.#whyLate(late)) } }),
     }

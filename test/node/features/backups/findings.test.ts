@@ -1,7 +1,10 @@
 /** What drills say about a guest's boot, and how long the findings of drills, verifications and backups last. */
 import test from 'ava'
+import { showVms } from '../../../../node/features/vms/list.ts'
 import type { Answer } from '../../../../node/rpc/operations.ts'
 import type { Life } from '../../../../node/vm/boot-trial.ts'
+import { type Done, ok } from '../../../../protocols/outcome.ts'
+import type { Listing } from '../../../../storage/backup/backups.ts'
 import { TypedMesh } from '../../typed-mesh.ts'
 
 const DRILL = 'backup drill /nas aa/web --plain --timeout 12m'
@@ -184,4 +187,43 @@ test('a scheduled backup counts only while its writer confirms it, and no drill 
   mesh.lives({}, { deadEnd: 'panic' })
   t.not(mesh.drill(), '')
   t.is(mesh.loss(), 'whole')
+})
+
+test('a verification or a drill that finds no repository is a problem of the VMs that are scheduled there', async (t) => {
+  for (const line of ['backup verify /nas --plain', DRILL]) {
+    const mesh = new Backups()
+    await mesh.type('vm backup aa/web --to /nas --plain --every 1d', 'bb-1')
+    t.is(mesh.loss(), 'since')
+    mesh.cluster.places.repositories.delete('/nas')
+    await mesh.type(line, 'bb-1', 1)
+    t.deepEqual(mesh.problems(), ['act failed-backup'])
+    t.is(mesh.loss(), 'unknown')
+  }
+})
+
+test('a VM whose only record is damaged fails its drill and its verification', async (t) => {
+  const mesh = await backedUp()
+  const port = mesh.context('bb-1').ports.backups!
+  const unreadable = [`points/${mesh.id}/${mesh.cluster.places.backupsIn('/nas')[0]?.point.id}`]
+  port.list = (...terms) => (terms.at(-1) as Done<Listing>)(ok({ backups: [], unreadable }))
+  t.regex(await mesh.type(DRILL, 'bb-1', 1), /damaged: no backup of aa\/web can be read/)
+  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.regex(await mesh.type('backup verify /nas aa/web --plain', 'bb-1', 1), /1 of 1 cannot be restored/)
+  t.deepEqual(mesh.problems(), ['act failed-verification'])
+})
+
+test('a host that has just restarted does not say that a VM has no copy', async (t) => {
+  for (const line of ['vm protect aa/web --replica bb', 'vm backup aa/web --to /nas --plain --every 1d']) {
+    const mesh = new Backups()
+    await mesh.type(line, 'bb-1')
+    t.is(mesh.loss(), 'since')
+    mesh.restart('aa-1')
+    const seen = new Set<string | undefined>()
+    for (let step = 0; step < 300; step++) {
+      mesh.run(50)
+      const context = mesh.host('aa-1').node?.context
+      if (context !== undefined) seen.add(showVms(context)[0]?.loss?.host.kind)
+    }
+    t.deepEqual([seen.has('since'), seen.has('whole')], [true, false])
+  }
 })
