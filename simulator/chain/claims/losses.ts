@@ -3,11 +3,13 @@
  * manual says, and each guest must find the writes that were promised.
  */
 import type { VmView } from '../../../node/rpc/views.ts'
+import { siteGroupOf } from '../../../node/state/genesis.ts'
 import type { Loss } from '../../../node/vm/loss.ts'
 import type { SimHost } from '../../host.ts'
 import type { Chain } from '../chain.ts'
 import { isDrill } from '../checkers/changes.ts'
 import { describe, follows, type Stamp } from '../checkers/data.ts'
+import { recoverLog } from '../faults.ts'
 import { officeOf, POLL_MS, until } from '../operator.ts'
 import { OFFICE, PLACES, type Vm } from '../shops.ts'
 
@@ -54,6 +56,7 @@ async function compare(chain: Chain, { loss, vm, write }: Promised): Promise<voi
       .vms()
       .values()
       .find(({ host, id, record }) => !shops.dead.has(host) && (id === vm.id || record.name === forkOf(vm)))
+  if (vm.spec.policy === 'pinned') await unpin(chain, vm)
   const refusals: string[] = []
   for (const [at, line] of waysBack(chain, vm, loss)) {
     if (heir() !== undefined) break
@@ -71,6 +74,18 @@ async function compare(chain: Chain, { loss, vm, write }: Promised): Promise<voi
   await terminals.sleep(POLL_MS)
   const isKept = follows(data.lastOf(back.id), write)
   told.judge('loss', vm.address, !isKept && `${said}, but lacks ${describe(write)}`)
+}
+
+/** Does what the refusal to take over a pinned VM advises, and first what the refusal of that advises. */
+async function unpin(chain: Chain, { address, site }: Vm): Promise<void> {
+  const { shops, terminals } = chain
+  const [survivor] = shops.up(site)
+  if (survivor === undefined) return
+  const line = `vm set ${address} --policy autonomous`
+  if (!(await chain.type(survivor, line)).err.includes('godwit raft recover')) return
+  recoverLog(shops, survivor, siteGroupOf({ siteName: site }))
+  await terminals.sleep(LOST_MS)
+  await chain.type(survivor, line)
 }
 
 const forkOf = ({ record }: Vm): string => `${record.name}-back`
