@@ -3,6 +3,8 @@ import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { many } from '../endpoints/status/page/phrases.ts'
 import { envelopeOf, PARTIAL } from './failures.ts'
 import { moveSeveral } from './move-batch.ts'
+import { forecast, WHOLE_FORECAST_MS } from './move-start.ts'
+import { Rehearsal } from './rehearsal.ts'
 import type { Session } from './session.ts'
 import type { VmView } from '../rpc/views.ts'
 import { Wait } from './waits/wait.ts'
@@ -29,13 +31,20 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
     drained = await session.get('peer.drained', { name: to })
   }
   const names: string[] = []
+  const rehearsal = new Rehearsal()
+  /** Returns the name of a VM that is to move back. A dry run throws the refusal that its move would meet. */
+  const returning = async (name: string): Promise<string> => {
+    const params = { name, to, undrained: true }
+    if (dryRun) await forecast(session, params, WHOLE_FORECAST_MS, rehearsal)
+    return name
+  }
   let exit = 0
   for (const { hostId, id, name } of drained.vms) {
     try {
       const vm = await shownAway(session, id, answered.value.id)
       if (vm.hostId !== hostId)
         session.note(`${vm.name} stays on ${vm.site}/${vm.host}, where it was moved after the drain`)
-      else names.push(`${vm.site}/${vm.name}`)
+      else names.push(await returning(`${vm.site}/${vm.name}`))
     } catch (error) {
       if (failureOf(error).code === 'NOT_FOUND') continue
       session.warn([`${name} stays away: ${envelopeOf(error, '').message}`])

@@ -11,6 +11,12 @@ import { many } from '../endpoints/status/page/phrases.ts'
 /** If the forecast takes longer than this, the move begins without it. */
 const FORECAST_MS = 15_000
 
+/**
+ * How long --dry-run waits for the forecast, which is its only purpose. The forecast reads the disks, and compares a
+ * terabyte in 20 s.
+ */
+export const WHOLE_FORECAST_MS = 120_000
+
 export async function startMove(session: Session, params: { readonly name: string }): Promise<number> {
   const { name } = params
   const expected = isRead(session) ? await forecast(session, params, FORECAST_MS) : undefined

@@ -30,6 +30,7 @@ import {
   named,
   nothing,
   VM_ID,
+  undrained,
 } from './operations/row.ts'
 import { historyQuestion } from './history-params.ts'
 import { imageView, type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
@@ -148,6 +149,7 @@ export const PEER_QUESTIONS = {
         .max(SITE_VMS_MAX)
         .optional(),
       earlier,
+      undrained,
     }),
     answer: chosenHost,
     askers: 'home',

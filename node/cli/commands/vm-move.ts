@@ -11,7 +11,7 @@ import type { Moves } from '../../features/moves/plans/move-steps.ts'
 import { moveSeveral } from '../move-batch.ts'
 import { Rehearsal } from '../rehearsal.ts'
 import { runEach } from '../several.ts'
-import { forecast, startMove } from '../move-start.ts'
+import { forecast, startMove, WHOLE_FORECAST_MS } from '../move-start.ts'
 import { parseHours } from '../../../protocols/rate/schedule.ts'
 import { durationOf, type Session } from '../session.ts'
 import { unlessAsleep } from '../sleeping-hosts.ts'
@@ -163,12 +163,6 @@ function cheapestOf(text: string): { cheapestHours: number } | undefined {
 function windowOf(text: string): { from: number; until: number } {
   return parseHours(text) ?? usage(`--cutover-window ${text}: write two times of the day: 02:00-04:00`)
 }
-
-/**
- * How long --dry-run waits for the forecast, which is its only purpose. The forecast reads the disks, and compares a
- * terabyte in 20 s.
- */
-const WHOLE_FORECAST_MS = 120_000
 
 export function bridgesOf(session: Session): Record<string, string> {
   const pairs = session.list('mapBridge').map((text) => text.split('='))

@@ -11,7 +11,7 @@ import { takesChecks } from '../../toolkit/closed-guests.ts'
 import { atLeader } from '../../toolkit/forwarding.ts'
 import { learnHosts } from '../placement/host-abilities.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
-import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
+import { afterDrain, reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import type { HostFacts } from '../../observation/history/host-facts.ts'
 import { deletedUnder, type SiteState } from '../../state/site.ts'
 import { requestOf } from '../../placement/hosts.ts'
@@ -59,7 +59,9 @@ export const DESTINATION_CHECKS = {
     const why = whyNotHere(state, params)
     if (why !== undefined) refuse(refusedMove(name, { host: context.config.identity.siteName, why }))
 
-    const hosts = withFreePorts(context, reachableHosts(context, learnt, vm, state), { id: vm, spec }, state)
+    const present = reachableHosts(context, learnt, vm, state)
+    const supposed = params.undrained ? afterDrain(context, present, host) : present
+    const hosts = withFreePorts(context, supposed, { id: vm, spec }, state)
     const request = { ...requestOf(params), id: vm, isMove: true, isHostNamed: host !== null }
     const terms = host === null ? yield* termsFor(context, request, hosts, false) : {}
     const given: Circumstances = {

@@ -35,7 +35,7 @@ import { catchUpIfDraining } from '../placement/drained.ts'
 import { supposedOn } from '../placement/earlier-steps.ts'
 import { chooseDestination } from './move-away.ts'
 import { withCheapestWindow } from './prices.ts'
-import { checkSecretsAt } from '../vms/secrets.ts'
+import { checkSecretsAt, envelopeFor } from '../vms/secrets.ts'
 import { whyBound } from '../vms/fleet-locks.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
@@ -272,8 +272,8 @@ function* checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>
 }
 
 /**
- * The parameters of a preflight. Only a real move sets `opensSecrets`, because viewers may request a forecast, which
- * must not read user data.
+ * The parameters of a preflight. Only a real move sets `opensSecrets`. Viewers may request a forecast, so it opens no
+ * secret, and only checks for which sites they are sealed.
  */
 type Checked = Params<'vm.forecast'> & { readonly opensSecrets?: true }
 
@@ -286,7 +286,7 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
   const named = findTarget(context, params.to)
   yield* catchUpIfDraining(context, named.ok ? named.value.host : undefined)
   refuseIf(whyNotNow(context, vm) ?? whyDamaged(context, vm, named.ok ? named.value.host : undefined))
-  const target = targetOf(context, vm, params.to)
+  const target = targetOf(context, vm, params)
   const bound = whyBound(agreement.site.state, vm) ?? whyOfDrill(vm)
   if (target.site !== context.config.identity.site) refuseIf(bound)
   const { name, spec } = asArriving(vm, params)
@@ -301,7 +301,8 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
     if (site !== target.site && namesSigners(agreement.mesh.state, site))
       refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'the site names signers, so --to has to name it' })
     if (site !== target.site) refuseIf(lacksRole(context, 'vm move', 'operator', site))
-    const moving = { ...vm, name, spec, running, along: params.along, earlier: params.earlier }
+    const { along, earlier, undrained } = params
+    const moving = { ...vm, name, spec, running, along, earlier, undrained }
     // A returning VM's old host is tried first, because it has the VM's old disks.
     const host = params.returns && wayBackTo(agreement.mesh.state, vm.id, site)?.host
     const isUsable = host !== undefined && connectedOf(context, site).includes(host)
@@ -311,6 +312,7 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
     const to = old?.ok ? old.value : yield* preflight(context, moving, { ...target, site }, isLiveWanted)
     refuseIf(whyRefused(vm.name, knownOf(context, vm, params, to), params.to))
     if (params.opensSecrets) yield* checkSecretsAt(context, vm, to)
+    else yield* envelopeFor(context, vm, to.site)
     return to
   }
   const move = {
@@ -390,12 +392,12 @@ function whyDamaged({ retention }: Context, vm: SiteVm, to: PeerId | undefined):
 }
 
 /** @throws GodwitError */
-function targetOf(context: Context, { host, name }: SiteVm, to: string): Target {
+function targetOf(context: Context, { host, name }: SiteVm, { to, undrained }: Checked): Target {
   const target = must(findTarget(context, to))
   if (target.host === undefined) return target
   if (target.host === host) refuse({ code: 'MOVE_REFUSED', vm: name, why: { say: 'there-already' } })
   const why = refusesVms(context.agreement.mesh.state, target.host)
-  if (why === '') return target
+  if (why === '' || undrained) return target
   const peer = nameOfPeer(context, target.host)
   return refuse({ code: 'MOVE_REFUSED', vm: name, why: `${peer} ${why}`, next: 'godwit peer list' })
 }

@@ -48,6 +48,7 @@ type Moving = SiteVm & {
   readonly running: string | undefined
   readonly along?: readonly string[] | undefined
   readonly earlier?: Params<'vm.forecast'>['earlier']
+  readonly undrained?: true | undefined
 }
 
 /**
@@ -98,6 +99,7 @@ function* checkAtSite(context: Context, vm: Moving, to: Target): Routine<Choice>
     from,
     ...(!isOwnSite && withDiskSize(agreement.mesh.state, vm)),
     ...(earlier.length > 0 && { earlier }),
+    ...(vm.undrained && { undrained: true as const }),
   }
   const followers = yield* followersOf(context, vm, to.site, vm.along ?? [])
   const group = followers.length > 0 && { followers }

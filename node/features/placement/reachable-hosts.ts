@@ -76,9 +76,21 @@ export const withFreePorts = (
   })
 }
 
-function unavailable(context: Context, host: PeerId): string {
+/** Returns the hosts as they would be after the drain of one of them has ended, for a dry run. */
+export const afterDrain = (context: Context, hosts: readonly Host[], drained: PeerId | null): Host[] =>
+  hosts.map((host) => {
+    if (host.id !== drained) return host
+    const why = unavailable(context, host.id, '')
+    return { ...host, available: why === '', why }
+  })
+
+function unavailable(
+  context: Context,
+  host: PeerId,
+  whyClosed = refusesVms(context.agreement.mesh.state, host),
+): string {
   const { agreement, config, unconfirmedGrants, succession } = context
-  const refusal = refusesVms(agreement.mesh.state, host) || whyResting(agreement.site.state, host)
+  const refusal = whyClosed || whyResting(agreement.site.state, host)
   if (host === config.identity.peer) {
     // A peer whose data folder was replaced gets no new VM until it has caught up with its logs. Until then it accepts
     // no grant (right to run a VM), and its log may yet be replaced by a log that lacks the VM.

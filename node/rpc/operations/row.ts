@@ -166,6 +166,10 @@ export const earlier = z
   .max(EARLIER_STEPS_MAX)
   .optional()
   .describe('of a dry run: the `supposed` of earlier answers, which count as placed')
+export const undrained = z
+  .literal(true)
+  .optional()
+  .describe('of a dry run: the drain of the named host counts as ended')
 export const supposed = z
   .object(supposedVm.shape)
   .optional()

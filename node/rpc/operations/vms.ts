@@ -20,6 +20,7 @@ import {
   type Rows,
   startsJob,
   typedName,
+  undrained,
 } from './row.ts'
 import { vmName } from '../../vm/spec.ts'
 import { protectionInForce } from '../../vm/spec-protection.ts'
@@ -127,6 +128,7 @@ const forecast = {
   params: moveParams.extend({
     along: z.array(typedName).max(SITE_VMS_MAX).optional().describe('VMs that would move with it'),
     earlier,
+    undrained,
   }),
   answer: moveForecast.extend({ supposed }),
   kind: 'move-forecast',

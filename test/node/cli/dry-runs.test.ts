@@ -106,6 +106,19 @@ test('a dry run leaves a host asleep that the real command wakes', (t) =>
     t.regex((await both('vm move web --to harbour-3', 0)).err, /harbour-3 would be woken/)
   }))
 
+test('a dry run of the end of a drain names the VMs that could not move back', (t) =>
+  simulated(async (stage) => {
+    const both = comparing(t, stage, 'harbour-2')
+    await both('vm create web --image guest --host harbour-1', 0)
+    await both('vm create db --image guest --host harbour-1', 0)
+    await both('peer drain harbour-1 --move-vms', 0)
+    t.regex((await both('peer drain harbour-1 --undo --move-back', 0)).err, /2 VMs would be moved back/)
+    await both('peer drain harbour-1 --move-vms', 0)
+    await both('vm set db --policy pinned', 0)
+    const { err } = await both('peer drain harbour-1 --undo --move-back', 7)
+    t.regex(err, /db stays away: .*pinned[^]*1 VM would be moved back/)
+  }))
+
 test('a dry run needs a quorum where the real command does', (t) =>
   simulated(async (stage) => {
     const both = comparing(t, stage, 'harbour-2')
