@@ -30,15 +30,20 @@ type Document = {
 
 test('every route answers as its schema and the OpenAPI document describe', async (t) => {
   const { get, server } = await open()
+  t.teardown(() => server.close())
   const document = (await (await get('/openapi.json')).json()) as Document
   t.is(document.openapi, '3.1.0')
   t.true(READS.length >= 6)
+  // All routes are read first. Building a schema can block this process until the server ends the idle connection.
+  const answers = []
   for (const { method, path } of READS) {
     const response = await get(method === 'network.show' ? `${path}?name=shop` : path)
+    answers.push({ method, path, response, body: (await response.json()) as unknown })
+  }
+  for (const { body, method, path, response } of answers) {
     t.is(response.status, 200, path)
     t.is(response.headers.get('content-type'), 'application/json')
     t.is(response.headers.get('cache-control'), 'no-store')
-    const body: unknown = await response.json()
     t.notThrows(() => z.strictObject(envelopeSchema(method).shape).parse(body), path)
     const described = document.paths[path]?.get.responses['200']?.content['application/json']?.schema
     t.truthy(described, path)
@@ -48,7 +53,6 @@ test('every route answers as its schema and the OpenAPI document describe', asyn
     t.throws(() => schema.parse({ ...(body as object), schema: 2 }), undefined, path)
   }
   for (const path of ['/healthz', '/readyz', '/metrics']) t.truthy(document.paths[path], path)
-  await server.close()
 })
 
 test('a list has the age of its oldest value', async (t) => {
