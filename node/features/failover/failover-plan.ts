@@ -53,7 +53,7 @@ import { withoutUnableHosts } from './able-host.ts'
 import { askHomePeers, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 import { fromAfar } from '../early-starts/early-points.ts'
 import type { Context, Handlers } from './context.ts'
-import { cheapestFirst } from '../../../protocols/causes.ts'
+import { type Cause, cheapestFirst } from '../../../protocols/causes.ts'
 
 type Order = Params<'vm.failover.plan'>
 type Target = { readonly site: string; readonly host: PeerId | undefined }
@@ -105,13 +105,25 @@ export const FAILOVER_PLAN = {
     const placed = yield* chooseHost(context, request, hosts, given)
     if (placed.ok) return { host: placed.host }
     refuseIf(sleeperFor(context, request, hosts, given))
+    const causes = cheapestFirst(placed.causes.filter(({ code }) => code !== 'temporary'))
     const next = request.devices
       ? `godwit vm set ${vm.name} --device '' lets it fail over without its devices`
-      : `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
-    const causes = cheapestFirst(placed.causes.filter(({ code }) => code !== 'temporary'))
+      : wayToHost(context.config.identity.siteName, vm.name, causes, isCopy)
     refuse({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64), causes, next })
   },
 } satisfies Handlers
+
+/**
+ * Advises what to do if no host of the site takes a VM.
+ * @param isCopy Whether it would start from its standby. No fork can be made of that, so a fork would lose writes.
+ */
+function wayToHost(site: string, name: string, causes: readonly Cause[], isCopy: boolean): string {
+  const [rival] = causes.flatMap((cause) => (cause.code === 'port-in-use' && cause.vm) || [])
+  if (rival !== undefined) return `godwit vm stop ${site}/${rival} frees the port; then the same command`
+  return isCopy
+    ? 'godwit status says what the host of its standby lacks'
+    : `godwit vm failover ${name} --as ${name} --to SITE makes a fork in another site`
+}
 
 export function* planFailover(context: Context, order: Order): Routine<FailoverPlan> {
   const target = order.to === undefined ? undefined : must(findTarget(context, order.to))

@@ -60,7 +60,7 @@ async function compare(chain: Chain, { loss, vm, write }: Promised): Promise<voi
   const refusals: string[] = []
   for (const [at, line] of waysBack(chain, vm, loss)) {
     if (heir() !== undefined) break
-    refusals.push((await chain.type(at, line)).err)
+    refusals.push(await typeAsAdvised(chain, at, line))
     await terminals.sleep(POLL_MS)
   }
   const back = heir()
@@ -74,6 +74,15 @@ async function compare(chain: Chain, { loss, vm, write }: Promised): Promise<voi
   await terminals.sleep(POLL_MS)
   const isKept = follows(data.lastOf(back.id), write)
   told.judge('loss', vm.address, !isKept && `${said}, but lacks ${describe(write)}`)
+}
+
+/** Types a command, and once more after it has stopped the VM that its refusal names. Returns the last refusal. */
+async function typeAsAdvised(chain: Chain, at: SimHost, line: string): Promise<string> {
+  const { err } = await chain.type(at, line)
+  const [, stop] = /try: godwit (vm stop \S+) frees the port/.exec(err) ?? []
+  if (stop === undefined) return err
+  await chain.type(at, stop)
+  return (await chain.type(at, line)).err
 }
 
 /** Does what the refusal to take over a pinned VM advises, and first what the refusal of that advises. */

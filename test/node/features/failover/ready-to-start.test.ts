@@ -102,6 +102,19 @@ test('a forced takeover passes over a holder that cannot start the VM, and chang
   t.like(mesh.done('aa-2', 'vm.failover', { name: 'web', force: true }), { id, on: 'aa-3' })
 })
 
+test('a forced takeover from a standby names the VM that has its port, and works once that VM is stopped', (t) => {
+  const mesh = new Scene(['aa', 3])
+  const nics = [{ kind: 'user', forwards: ['8443:443'] }]
+  const id = mesh.web({ ...ARMED, failover: 'manual', nics })
+  mesh.untilCopy('aa-1', id, 'in-sync')
+  mesh.value('aa-1', 'vm.create', { spec: { ...specNamed('rival'), nics }, host: 'aa-2', start: true })
+  mesh.lose('aa-2', 'aa-3')
+  const refused = mesh.typed('aa-2', 'vm.failover', { name: 'web', force: true })
+  t.regex(JSON.stringify(refused), /godwit vm stop aa\/rival frees the port/)
+  mesh.value('aa-2', 'vm.stop', { name: 'aa/rival' })
+  t.like(mesh.done('aa-2', 'vm.failover', { name: 'web', force: true }), { id, on: 'aa-2' })
+})
+
 test('a forced takeover from a standby does not ask for a bridge that the VM had when the copy was made', (t) => {
   const mesh = new Scene(['aa', 3])
   const id = mesh.web({ ...BRIDGED, ...ARMED, failover: 'manual' })
