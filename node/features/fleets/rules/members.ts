@@ -53,6 +53,9 @@ const GRACE_MS = 300_000
  */
 const FAILED_GRACE_MS = 30_000
 
+/** A guest that is stuck in its boot cannot shut down, so waiting for it would only keep the site without its VM. */
+const DEAD_END_GRACE_MS = 1_000
+
 /** Returns the time that a guest gets to shut down. */
 export const graceOf = ({ deadlineMs }: Pick<RenderedRevision, 'deadlineMs'>): number =>
   Math.min(GRACE_MS, Math.max(FAILED_GRACE_MS, deadlineMs))
@@ -252,8 +255,14 @@ export function updated(
 /**
  * Plans a rollback to the system disks and the spec from before the update. Data disks are kept, and so are the local
  * changes that were made since the update.
+ * @param isAtDeadEnd Whether the guest was seen to be stuck in its boot.
  */
-export function planRollback(site: SiteState, placed: Placed, id: string): Outcome<Entry> {
+export function planRollback(
+  site: SiteState,
+  placed: Placed,
+  id: string,
+  isAtDeadEnd = false,
+): Outcome<Entry> {
   const { before, ...member } = placed.member
   if (before === undefined) return ok(settled(member, 'stuck'))
   const { vm } = placed
@@ -289,7 +298,7 @@ export function planRollback(site: SiteState, placed: Placed, id: string): Outco
     was: vm.spec,
     disks: before.disks.flatMap((disk, slot) => (replace.includes(slot) ? { slot, ...disk } : [])),
     ...withUserData(oldBase),
-    graceMs: Math.min(FAILED_GRACE_MS, member.has.deadlineMs),
+    graceMs: Math.min(isAtDeadEnd ? DEAD_END_GRACE_MS : FAILED_GRACE_MS, member.has.deadlineMs),
   }
   return ok({
     member: { ...member, phase: 'returning', has, noted: outcome.value.noted },

@@ -236,7 +236,8 @@ function hasBaked({ before, has }: Member, passingMs: number, boot: BootTrial | 
 }
 
 function wayBack({ facts, site }: Scene, placed: Placed): Entry {
-  const back = planRollback(site, placed, facts.newId())
+  const isAtDeadEnd = facts.trialOf(placed.member)?.boot?.state === 'failed'
+  const back = planRollback(site, placed, facts.newId(), isAtDeadEnd)
   return back.ok ? back.value : settled(placed.member, 'stuck')
 }
 

@@ -102,6 +102,22 @@ test('without any sign, a dead disk goes back within a minute, and another updat
   t.deepEqual(mesh.problems(), [])
 })
 
+test('a rollback does not wait for a guest that is stuck in its boot to shut down', async (t) => {
+  const mesh = new Tills()
+  await mesh.apply(64, ALIVE)
+  const gracesMs: number[] = []
+  for (const { hypervisor } of mesh.cluster.hosts) {
+    const powerOff = hypervisor.powerOff.bind(hypervisor)
+    hypervisor.powerOff = (vm, graceMs, done) => {
+      gracesMs.push(graceMs)
+      powerOff(vm, graceMs, done)
+    }
+  }
+  await mesh.apply(65, () => ({ deadEnd: 'firmware' }), 1)
+  t.deepEqual(mesh.memories(), [64, 64, 64])
+  t.deepEqual(gracesMs, [120_000, 1_000])
+})
+
 test('a revision that restarts nothing does not carry an unconfirmed one past the first site', async (t) => {
   const mesh = new Tills()
   await mesh.apply(64, SILENT)
