@@ -1,6 +1,6 @@
 /**
- * All protocols between peers, one row each. docs/internals/protocols.md is printed from this table and from the comments in the
- * files that `source` names; a test checks that no protocol is missing.
+ * All protocols between peers, one row each. docs/internals/protocols.md is printed from this table, and a test checks that no
+ * protocol is missing.
  */
 import { answer, ASK, ask, FIRST_ASK, PROPOSE, proposal } from './ask/messages.ts'
 import { bulkAnswer, bulkAsk, PROTOCOL as BULK } from './bulk/messages.ts'

@@ -1,6 +1,6 @@
 /**
  * Every bound, with its unit in the name and its reason. Bounds that depend on each other are checked here, at load.
- * docs/reference/limits.md is printed from this file and from image-limits.ts, which it exports as well.
+ * It exports those of image-limits.ts as well. A bound that users can run into also gets a row in test/docs/limits-page.ts.
  */
 import assert from 'node:assert/strict'
 import { NO_SOURCE_MS, PRINTS_BYTES_MAX, PRINTS_CHUNKS_MAX } from './image-limits.ts'

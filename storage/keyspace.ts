@@ -1,6 +1,6 @@
 /**
  * All keys of the store. No prefix starts with another one (asserted below). Numbers in keys are padded, so that keys
- * sort by number. docs/internals/storage.md is generated from this table.
+ * sort by number.
  */
 import assert from 'node:assert/strict'
 

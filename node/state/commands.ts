@@ -2,7 +2,7 @@
  * A replicated command is one row, and a group's state machine is a table of rows (mesh-machine.ts, site-machine.ts).
  *
  * To add a command, write its row in a file of mesh-commands/ or site-commands/, and give it a level in
- * protocols/features.ts. Codec, permission check, recovery and docs/internals/protocols.md read the row. The order of
+ * protocols/features.ts. Codec, permission check and recovery read the row. The order of
  * `fields` is their order in the log.
  *
  * A level cannot be defined in the row alone. Levels form one sequence that both groups share with features that are

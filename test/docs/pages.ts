@@ -9,15 +9,14 @@ import { CHECKS } from '../../node/cli/doctor/checks.ts'
 import { METRICS } from '../../node/observation/metrics.ts'
 import { RULES } from '../../protocols/error-rules.ts'
 import { type Failure } from '../../protocols/errors.ts'
-import * as limits from '../../protocols/limits.ts'
-import { KEYSPACE } from '../../storage/keyspace.ts'
 import { cliPage } from './cli-page.ts'
 import { filesPage } from './files-page.ts'
+import { limitsPage } from './limits-page.ts'
 import { policyPage } from './policy-page.ts'
 import { problemsPage } from './problems-page.ts'
 import { protocolsPage } from './protocols-page.ts'
 import { eventsPage } from './events-page.ts'
-import { constantsOf, inline } from './source.ts'
+import { inline } from './source.ts'
 import { networkFilePage } from './network-file-page.ts'
 import { specPage } from './spec-page.ts'
 import { OF_LIMITED } from '../../node/api/scopes/mesh-commands.ts'
@@ -42,7 +41,6 @@ export const PAGES: Readonly<Record<string, () => string>> = {
   'docs/reference/problems.md': problemsPage,
   'docs/internals/protocols.md': protocolsPage,
   'docs/reference/network-file.md': networkFilePage,
-  'docs/internals/store-keys.md': storeKeysPage,
   'docs/reference/vm-spec.md': specPage,
   'docs/internals/decisions/README.md': decisionsPage,
 }
@@ -112,27 +110,6 @@ ${rows.join('\n')}
 `
 }
 
-function limitsPage(): string {
-  const values = limits as Readonly<Record<string, unknown>>
-  let section = ''
-  let text = ''
-  for (const constant of constantsOf(
-    `${read('protocols/limits.ts')}\n${read('protocols/image-limits.ts')}`,
-  )) {
-    if (constant.section !== section) {
-      section = constant.section
-      text += `\n## ${section}\n\n| bound | value | why |\n|---|---|---|\n`
-    }
-    const value = values[constant.name]
-    text += `| \`${constant.name}\` | ${typeof value === 'number' ? value.toLocaleString('en') : inline(String(value))} | ${inline(constant.doc)} |\n`
-  }
-  return `${printed('protocols/limits.ts and protocols/image-limits.ts')}
-# Limits
-
-The unit is in the name; without one it is a count.
-${text}`
-}
-
 function metricsPage(): string {
   const rows = Object.entries(METRICS).map(([name, { type, labels, help }]) => {
     const names = labels.map((label) => `\`${label}\``).join(', ')
@@ -196,19 +173,6 @@ function doctorPage(): string {
 # The checks of godwit doctor
 
 | check | what it looks at |
-|---|---|
-${rows.join('\n')}
-`
-}
-
-function storeKeysPage(): string {
-  const rows = Object.values(KEYSPACE).map(({ prefix, what }) => `| \`${prefix}\` | ${inline(what)} |`)
-  return `${printed('storage/keyspace.ts')}
-# Keys of the store
-
-Numbers in keys have 16 digits, so key order is number order.
-
-| prefix | what |
 |---|---|
 ${rows.join('\n')}
 `
