@@ -749,7 +749,7 @@ export const eventView = z.object({
     .optional()
     .describe('of what that peer has only seen: where it happened, such as site/name of another peer'),
   level: z.enum(EVENT_LEVELS),
-  code: z.string().describe('as in docs/EVENTS.md'),
+  code: z.string().describe('as in docs/reference/events.md'),
   subject: z.object({
     kind: z.string().describe('vm, job, peer, group, image or another thing'),
     name: z.string(),

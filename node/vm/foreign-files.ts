@@ -26,9 +26,13 @@ const FORMS: readonly (readonly [pattern: RegExp, what: string, next: string])[]
   [
     /^(?=[\s\S]*\nkind: ?\w)(?:[\s\S]*\n)?apiVersion: ?\S/,
     'a Kubernetes manifest',
-    'docs/VM-SPEC.md has the keys of a VM',
+    'docs/reference/vm-spec.md has the keys of a VM',
   ],
-  [/^(job|variable|resource) "/m, 'HCL, for Nomad or Terraform', 'docs/VM-SPEC.md has the keys of a VM'],
+  [
+    /^(job|variable|resource) "/m,
+    'HCL, for Nomad or Terraform',
+    'docs/reference/vm-spec.md has the keys of a VM',
+  ],
   [
     /^(?=[\s\S]*\n(devices|profiles|ephemeral):)(?:[\s\S]*\n)?(architecture|profiles|config):/,
     'an instance of Incus or LXD',

@@ -1,5 +1,5 @@
 /**
- * Asks a source what a transfer by blocks (decision 13) would cost, before a download (docs/decisions/0007).
+ * Asks a source what a transfer by blocks (decision 13) would cost, before a download (decision 7).
  * The requests are those of a download (block-messages.ts), but the source answers with the size of the blocks instead
  * of sending them.
  *

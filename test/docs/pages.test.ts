@@ -53,6 +53,16 @@ test('every page is linked from the readme, or from a page that is', (t) => {
   )
 })
 
+test('every page that a message or a comment of the source names exists', (t) => {
+  const sources = globSync('{protocols,storage,migration,node,simulator}/**/*.ts', { cwd: ROOT })
+  const named = new Set(sources.flatMap((file) => read(file).match(/\bdocs\/[\w/-]+\.md/g) ?? []))
+  t.true(named.size > 10)
+  t.deepEqual(
+    [...named].filter((page) => !pages.includes(page)),
+    [],
+  )
+})
+
 test('every promise links to its tests', (t) => {
   const promises = read('docs/internals/specification.md')
     .split('\n')

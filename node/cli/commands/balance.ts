@@ -87,7 +87,7 @@ export const BALANCE_COMMANDS: readonly Command[] = [
   {
     name: 'policy apply',
     summary: 'Make a file the next version of the policy of a site',
-    about: 'Keys that the file lacks get their defaults. docs/POLICY.md lists them.',
+    about: 'Keys that the file lacks get their defaults. docs/reference/policy.md lists them.',
     arguments: [FILE],
     options: [FILE_FLAG, SITE, DRY_RUN],
     destroys: { what: 'the settings that the file leaves out' },

@@ -14,7 +14,7 @@ export const EVENT_COMMANDS: readonly Command[] = [
     name: 'events',
     summary: 'Show what happened to VMs, peers and groups, and why',
     about:
-      'The newest come last. Times are by the clock of the peer that reports the event. docs/EVENTS.md lists all events.',
+      'The newest come last. Times are by the clock of the peer that reports the event. docs/reference/events.md lists all events.',
     options: [
       { flags: '-f, --follow', summary: 'go on with new events until Ctrl-C' },
       { flags: '--vm <name>', summary: 'events of this VM', complete: 'vm' },
@@ -61,7 +61,7 @@ export const EVENT_COMMANDS: readonly Command[] = [
     summary: 'Check that the journals on this peer are as their peers signed them',
     about:
       'Each row is one start of a peer. Names the first entry that was changed, and journals that are missing or cut; then the exit ' +
-      'status is 1. What this proves and what not is in docs/THREATS.md.',
+      'status is 1. What this proves and what not is in docs/internals/threats.md.',
     examples: [
       ['audit verify', 'the journal of this peer, and its copies of others'],
       ['audit verify --filter ok=false', 'only what is wrong'],

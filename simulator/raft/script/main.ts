@@ -11,7 +11,7 @@ import { runRaftScript } from './run.ts'
 const HELP = `Usage: npm run --silent raft:script -- [--rewrite | --print] FILE...
 
 Runs scripts against Godwit's Raft core, and compares what each command prints with the output recorded in the script.
-docs/RAFT-SCRIPTS.md lists the commands.
+docs/internals/raft-scripts.md lists the commands.
 
 Prints each script to standard output with the new output of its commands. Differences go to standard error.
 
