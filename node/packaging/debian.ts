@@ -1,4 +1,4 @@
-/** The Debian package: the application with a Node of its own, the systemd unit, completion and the manual page. */
+/** The Debian package: the application with a Node of its own, the systemd unit, completion, the manual page and the manual. */
 import { createHash } from 'node:crypto'
 import {
   chmodSync,
@@ -15,6 +15,7 @@ import {
 import { dirname, join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { makeApplication } from './application.ts'
+import { copyManual, MANUAL_FOLDER } from './manual.ts'
 import { manualPage } from './manual-page.ts'
 import { platformPackage } from './platform-packages.ts'
 import { about, type Arch, PROJECT, run } from './project.ts'
@@ -147,7 +148,8 @@ function fill(root: string, arch: Arch): void {
   ] as const)
     copy(join(PROJECT, 'docs/examples/ansible', name), join(root, 'usr/share/godwit/ansible', name), mode)
   write(join(root, 'usr/share/man/man1/godwit.1.gz'), gzipSync(manualPage(), { level: 9 }))
-  write(join(root, 'usr/share/doc/godwit/copyright'), COPYRIGHT)
+  copyManual(root)
+  write(join(root, MANUAL_FOLDER, 'copyright'), COPYRIGHT)
 }
 
 const COPYRIGHT = `Godwit is licensed under the Apache License, version 2.0: /usr/share/common-licenses/Apache-2.0

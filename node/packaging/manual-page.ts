@@ -1,6 +1,7 @@
 /** The manual page godwit(1), from the tables of commands and options. */
 import { type Command, EXIT_CODES, GLOBAL_OPTIONS, LIST_OPTIONS, type OptionRow } from '../cli/command.ts'
 import { COMMANDS } from '../cli/commands.ts'
+import { MANUAL_FOLDER } from './manual.ts'
 import { about } from './project.ts'
 
 export function manualPage(): string {
@@ -20,7 +21,7 @@ ${COMMANDS.map(commandEntry).join('')}.SH OPTIONS OF EVERY COMMAND
 ${GLOBAL_OPTIONS.map(optionEntry).join('')}.SH OPTIONS OF EVERY LIST
 ${LIST_OPTIONS.map(optionEntry).join('')}.SH EXIT STATUS
 ${EXIT_CODES.map(([code, meaning]) => entry(String(code), meaning)).join('')}.SH FILES
-${entry('/etc/godwit/config.yaml', 'configuration; godwit config show lists all keys')}${entry('/var/lib/godwit', 'VMs, images and keys of this peer')}`
+${entry('/etc/godwit/config.yaml', 'configuration; godwit config show lists all keys')}${entry('/var/lib/godwit', 'VMs, images and keys of this peer')}${entry(`${MANUAL_FOLDER}/docs/README.md`, 'the manual, if the Debian package is installed')}`
 }
 
 function commandEntry(command: Command): string {

@@ -336,6 +336,13 @@ long('two builds of one commit give the same package', (t) => {
   t.is(hash(), first)
 })
 
+long('the Debian package carries the manual', (t) => {
+  const list = `dpkg-deb --contents "$0" | grep -F usr/share/doc/`
+  const { stdout } = spawnSync('sh', ['-c', list, newest('godwit_*_amd64.deb')], { encoding: 'utf8' })
+  for (const file of ['CHANGELOG.md', 'docs/README.md', 'docs/reference/events.md'])
+    t.true(stdout.includes(`./usr/share/doc/godwit/${file}\n`), file)
+})
+
 /** e_machine of ELF, by the architecture of the package. */
 const MACHINES = { amd64: 'x86-64', arm64: 'ARM aarch64' } as const
 
