@@ -1,4 +1,20 @@
-/** All scenarios, in the order of `--help`. */
+/**
+ * All scenarios, in the order of `--help`.
+ *
+ * These scenarios overlap with `chain`, and each has something that `chain` lacks:
+ *
+ *   live                         a fault aimed at each phase of a move, and the check that moves leave nothing behind
+ *   split                        cuts and recoveries aimed at a move in progress
+ *   role/recover-from-minority   the loss of most voters during constant moves, and how soon a write without a quorum is refused
+ *   restore                      data folders that are put back from a backup, and refused until `peer replace`
+ *   failover                     clocks that drift by 10 %, and restored logs and data folders under armed VMs
+ *   site-failover                late and lost messages aimed at each rule of the lease between sites, and the bound on lost writes
+ *   fleets                       checks of quotas, of local changes, and that a queued command runs once
+ *   addresses                    a network that runs out of addresses during recoveries
+ *   follow                       a comparison of every entry that a follower receives, under constant compaction
+ *
+ * `leases` and `leases-month` run the rules of failover alone, and leases/truth.ts says when two guests are allowed.
+ */
 import { leasesMonth } from './leases/month.ts'
 import { leases } from './leases/scenario.ts'
 import type { Scenario } from './scenario.ts'

@@ -2,6 +2,38 @@
  * The scenario `chain`: an office and its shops with every feature at once (docs/internals/testing.md).
  *
  *   the mesh forms ──▶ a week, drawn by the seed (week.ts) or read from a script ──▶ the ending (ending.ts)
+ *
+ * Each seed plays two plots (plots.ts). In every third seed a fleet of hosts upgrades the shops meanwhile, in half of those
+ * after a release that does not start (upgrades.ts). In every fifth seed the only box of a shop is stolen. In another fifth,
+ * the log of a shop grows while one of its two hosts is off, and the other host then dies.
+ *
+ * Seeds with limited shops end with a theft, a fire or a new address of the office, or with the loss and return of one of two
+ * trusted sites. Seeds with trusted shops end by making true what users were told (claims/).
+ *
+ * A seed that fails reports one of these rules:
+ *
+ *   lost write, blank disk,   a guest finds the last acknowledged stamp on each disk and volume, and its TPM has its keys
+ *     data of another
+ *   last copy                 data goes only by a command that says so, or with a dead host that alone had it
+ *   lost point                a host has every chunk of the points that it lists, and drops no point early
+ *   log is stuck              in the end every log accepts a write, and hosts without a metered line catch up
+ *   unasked change,           a command changes only what it names, and after exit status 0 it has happened
+ *     false success
+ *   applied change undone     a recovery of a site's log takes back nothing that the VM's host has applied
+ *   runs twice                no two guests have one VM id or MAC address, unless an operator has forced that
+ *   older log                 a recovered log has each VM that the newest copy on a running peer had
+ *   runs barred               no guest starts while its spec bars it
+ *   id for a name             no message names a peer by its id
+ *   advice crosses trust      no advice sends a site's data to a limited site that the operator has not named
+ *   broken revision spreads   a revision that fails its checks stays in the first wave
+ *   needs a visit             every upgrade of a host ends on a working release, and every shop finds its new office
+ *   bug, exception            no peer logs a bug or ends
+ *   status is silent          `status` names each VM that is not as wanted, at the office and at its site
+ *   no way out                the commands that `status` advises repair each of those VMs
+ *   slow is broken            while a site's leader has a tenth of a core, commands succeed, with 4 elections at most
+ *   frozen in reach           one broken path freezes no guest whose site still reaches the mesh's majority
+ *   armed in vain             after a takeover the VM runs
+ *   false claim               what users are told about a calm mesh comes true
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,6 +1,10 @@
 /**
  * The requests of clients and their answers, with times, in Jepsen's format, which any linearizability checker can
  * judge. An operation without an answer stays open (`info`), and its process requests nothing more.
+ *
+ * For Porcupine, partition by `key`. Each key holds a number, which is 0 at first. `get` is legal where the state is `value`.
+ * `cas` is legal where the state is `found`, and took effect if that is `from`. An operation that ends with `info`, or not
+ * at all, may take effect at any later time. One that ends with `fail` did not.
  */
 export type Operation =
   | { readonly kind: 'get'; readonly key: string }

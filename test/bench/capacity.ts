@@ -2,6 +2,10 @@
  * How often the findings of `godwit capacity` hold in the following week: node test/bench/capacity.ts TRACE.csv.gz
  *
  * A row of the trace is `name,cpus,memoryMiB`, and then the busy share of the VM's CPUs in thousandths for each five minutes.
+ *
+ * Each finding is checked against the five-minute values of the next week. An idle VM has to stay below a tenth of a core for 99 % of
+ * the time. A VM that is too large has to stay within the suggested CPUs for 99 % of the time. A VM that is too small has to be fully
+ * busy for 5 % of the time.
  */
 import { readFileSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'

@@ -8,6 +8,9 @@
  *
  * A fill and the wait after it are not judged. They stand for the time in which the guest would have written as many random blocks, and
  * the peer is charged for that time at its rate during the second and third point. So the CPU figure is an estimate, which `--full` checks.
+ *
+ * `--data FOLDER` keeps the loop device's file for the next run. Standard error shows the slowest commits among the points and the steps of
+ * merges. At the end the replica is compared with the disk.
  */
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'

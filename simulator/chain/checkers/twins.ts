@@ -1,6 +1,8 @@
 /**
  * Checks that no machine runs twice unless an operator has forced that. A VM that came back under a new id is the same
  * machine, with its MAC address.
+ *
+ * `vm failover` without `--as` excuses only a guest whose VM it has taken away.
  */
 import { macOf } from '../../../node/vm/mac.ts'
 import { isSameMachine } from '../../../node/vm/twins.ts'

@@ -4,7 +4,8 @@
  *   PostgreSQL writes 1 GiB ──▶ it moves live to another site and back ──▶ it is armed ──▶ its host loses power ──▶ every row is compared
  *
  * The run fails unless the VM's host has merged its disk before the moves, and both it and the standby have merged theirs before the
- * power cut. It needs root.
+ * power cut. The moves cross 500 Mbit/s and 20 ms, and rows have to be committed during each of them. It needs root, `psql`, room in the
+ * temporary folder for the disks of three hosts, and `debootstrap` to build the guest's image once.
  */
 import { join } from 'node:path'
 import { readRecord } from '../../../node/drivers/qemu/disks/folder/records.ts'

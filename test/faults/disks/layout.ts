@@ -1,4 +1,10 @@
-/** The hosts of a run, and the two tiers of thresholds. */
+/**
+ * The hosts of a run, and the two tiers of thresholds.
+ *
+ * Two hosts form the site that has the VMs. The third is their witness at another site, holds replicas, and has VMs as visitors. Each
+ * host has one loop device for its data folder and one for a pool. Every run has ext4, XFS and Btrfs, and a plain store, an encrypted
+ * one and one in a pool. The seed decides which host has which.
+ */
 import { FILE_SYSTEMS, type FileSystem } from './drive.ts'
 
 export type Tier = {

@@ -1,6 +1,19 @@
 /**
  * `npm run faults -- disks`: real peers, QEMU and file systems, compared with a model of every sector. docs/internals/testing.md
  * describes it, and steps/ has its operations and faults.
+ *
+ *   --seed S, --minutes N, --steps N   the seed, and when to take no further step; by default seed 1 and 20 minutes
+ *   --thresholds lowered               the default: `store.mergeAfter` is 4 MiB and `store.mergeStep` 2 MiB, so that over half of the
+ *                                      steps begin during a merge of several steps
+ *   --thresholds shipped               the defaults of a release, with disks of about 100 MiB
+ *   --only, --without, --more          names of steps; `--more` draws them five times as often
+ *   --checkout [HOST=]FOLDER           the peers, or only that host's peer, run from another checkout
+ *   --third-site                       a fourth host at a third site, so that the step `site-takeover-automatic` joins the deck
+ *   --nfs                              the lab runs in User-mode Linux, whose NFS 4.2 server exports each pool. A power cut hits a host
+ *                                      and its share together. The run has no Btrfs, needs a core to itself, and takes three minutes
+ *                                      to set up and about two minutes for each step
+ *
+ * An even seed and the next one begin at opposite ends of the same deck of steps.
  */
 import { spawnSync } from 'node:child_process'
 import { readlinkSync } from 'node:fs'

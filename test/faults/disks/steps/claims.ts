@@ -1,4 +1,18 @@
-/** Steps that note what users are told, and then make it come true. The steps of standbys.ts do that for "armed". */
+/**
+ * Steps that note what users are told, and then make it come true. The steps of standbys.ts do that for "armed".
+ *
+ *   loss          A host or a site loses power. The lab types the command that `status` advises, and then the one that its refusal
+ *                 advises. The guest must read every write that `vm list` had promised
+ *   armed         The VM must start elsewhere by itself, with the same UUID, CPUs, memory and MAC addresses
+ *   drained       The host loses power. Every guest must run on in the same process, and all disks and snapshots must be readable
+ *   dry run       The command must have the same exit status, and change no VM that was not named. Other steps try 30 % of their
+ *                 commands so. Nothing is compared after a fault, or after a refusal that passes by itself
+ *   unchanged     The VM is restarted, and its spec and its QEMU are compared with its file
+ *   all is well   A VM that `status` does not name runs, is armed if it is to be, and survives its host if it has a standby or replicas
+ *
+ * The lab removes no host and schedules no backups, so it tries neither `peer remove` nor a loss that a backup limits. To try the claims
+ * more often, name these steps and `takeover-automatic` after `--more`.
+ */
 import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Answer } from '../../../../node/rpc/operations.ts'

@@ -1,4 +1,8 @@
-/** Faults that end processes or cut the power: during a merge, during a write, and in the middle of a command. */
+/**
+ * Faults that end processes or cut the power: during a merge, during a write, and in the middle of a command.
+ *
+ * `qemu-img` alone has to read the disks before the peer is back.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { JobView } from '../../../../node/rpc/views.ts'
 import { checkSnapshots, checkWithQemuImg } from '../exports.ts'

@@ -1,4 +1,8 @@
-/** Faults of a host's drives: they fill up, are away, or are replaced by a copy. */
+/**
+ * Faults of a host's drives: they fill up, are away, or are replaced by a copy.
+ *
+ * A guest that rewrites its data on a small disk has to go on by itself, except on Btrfs (docs/reference/known-limits.md).
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Drive } from '../drive.ts'
 import { checkImage, checkSnapshots } from '../exports.ts'

@@ -1,4 +1,8 @@
-/** Steps in which a guest writes, and meets a fault, while its disks are still coming from the hill over a slow link. */
+/**
+ * Steps in which a guest writes, and meets a fault, while its disks are still coming from the hill over a slow link.
+ *
+ * The guest has to be paused for missing data, and must see no error.
+ */
 import { checkWithQemuImg } from '../exports.ts'
 import { Guest } from '../guest.ts'
 import { checkAll, importImage, makeRoom } from '../guests.ts'

@@ -1,4 +1,8 @@
-/** Steps with images and volumes, and with what a host keeps of VMs that have left it. */
+/**
+ * Steps with images and volumes, and with what a host keeps of VMs that have left it.
+ *
+ * A volume has to outlive its holder, and the points of exports have to give their room back.
+ */
 import { rmSync } from 'node:fs'
 import type { LocationView } from '../../../../node/rpc/views.ts'
 import { checkImage, checkPoint, checkSnapshots, newExportFolder } from '../exports.ts'

@@ -1,4 +1,8 @@
-/** Steps in which a guest changes hosts by an operator's command. */
+/**
+ * Steps in which a guest changes hosts by an operator's command.
+ *
+ * A live move must not boot the guest.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { checkSnapshots } from '../exports.ts'
 import type { Guest } from '../guest.ts'

@@ -1,4 +1,8 @@
-/** Steps with recovery points on a VM's own host: snapshots, history, restores and clones. */
+/**
+ * Steps with recovery points on a VM's own host: snapshots, history, restores and clones.
+ *
+ * Deleting a clone must harm no snapshot.
+ */
 import { checkPoint, checkSnapshots } from '../exports.ts'
 import type { Guest } from '../guest.ts'
 import { adopt, capturing, createVm, deleteGuest, makeRoom, moveTo, poolOf, putInPool } from '../guests.ts'
