@@ -24,6 +24,9 @@
  * Invariant: a chunk that a receiver lacks is shown when no responsive receiver holds it or was shown it and no other
  * chunk is fresh. A receiver's death delays its chunks by a timeout (`silenceLimitMs`) and a tick, or not at all when
  * its channel closes.
+ *
+ * If second copies were sent sooner, all sites would wait in the source's queue. If a lone receiver were shown everything
+ * after one round trip, it would fetch from the source what later receivers hold.
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import {

@@ -5,11 +5,12 @@ import { FEATURES } from '../../protocols/features.ts'
 import { BAD_FRAMES_PER_MINUTE_MAX } from '../../protocols/limits.ts'
 import { inline } from './source.ts'
 
-/** The level of the last release. The page only names the features up to it. */
+/** The level of the last release. The page lists only the features above it. */
 const RELEASED_LEVEL = 45
 
 export function protocolsPage(): string {
-  const released = FEATURES.filter(({ level }) => level <= RELEASED_LEVEL)
+  const own = CONVERSATIONS.filter(({ over }) => over !== 'library' && over !== 'multicast')
+  const ofLibraries = CONVERSATIONS.filter((each) => !own.includes(each))
   const newer = FEATURES.filter(({ level }) => level > RELEASED_LEVEL)
   return `<!-- Printed from protocols/catalogue.ts and protocols/features.ts by \`npm run docs\`. Change it there. -->
 
@@ -27,16 +28,17 @@ receiver checks a frame's shape and size before it uses the frame, and disconnec
 | channel | A long-lived stream with back-pressure has a socket or a connection of its own. |
 | topic | Messages spread by gossip. |
 | join-listener | New peers connect to [a port of their own](decisions/0004-join-door.md). |
-| library | A package of libp2p speaks the protocol, only with admitted peers. |
 
 ## Conversations
 
 Each name links to the file that declares and explains the messages. \`test/fixtures/frames/\` pins their bytes. Names in
 capitals are constants in \`protocols/\`.
 
-| conversation | id on the wire | carried as | between | purpose | largest frame |
-|---|---|---|---|---|---|
-${CONVERSATIONS.map(conversationRow).join('\n')}
+| conversation | id on the wire | carried as | purpose | largest frame |
+|---|---|---|---|---|
+${own.map(conversationRow).join('\n')}
+
+Packages of libp2p speak these protocols, only with admitted peers: ${ofLibraries.map(({ id }) => `\`${id}\``).join(', ')}.
 
 [Permissions](../reference/permissions.md#what-other-sites-may-ask) lists the requests that other sites may send. The entries of the
 Raft logs are declared in \`node/state/mesh-commands/\` and \`node/state/site-commands/\`.
@@ -66,18 +68,17 @@ has a *feature level*, and each group has a level that never falls.
 - A peer that finds a level above its own is *halted*: it applies no further entry of that group. It still stores entries and votes,
   and continues after its upgrade. A new peer that does not know the mesh's level cannot join.
 
-[protocols/features.ts](../../protocols/features.ts) has the exact rules, and the commands and fields of each level.
+A command that needs a higher level fails with \`FEATURE_OFF\`, which names the feature. The [changelog](../../CHANGELOG.md) gives the level of
+each release, and [protocols/features.ts](../../protocols/features.ts) has the exact rules and all levels. These are newer than the last release:
 
 | level | feature | until a group has this level |
 |---|---|---|
 ${newer.map(({ level, name, until }) => `| ${level} | ${name} | ${until} |`).join('\n')}
-
-The earlier levels are: ${released.map(({ level, name }) => `**${level}** ${name}`).join('; ')}.
 `
 }
 
-function conversationRow({ name, id, over, between, what, frames, source }: Conversation): string {
+function conversationRow({ name, id, over, what, frames, source }: Conversation): string {
   const title = source === undefined ? name : `[${name}](../../${source})`
   const largest = frames.length === 0 ? '' : size(Math.max(...frames.map(({ bytesMax }) => bytesMax)))
-  return `| ${title} | \`${id}\` | ${over} | ${inline(between)} | ${inline(what)} | ${largest} |`
+  return `| ${title} | \`${id}\` | ${over} | ${inline(what)} | ${largest} |`
 }

@@ -9,6 +9,19 @@
  * location.
  *
  * Invariant: content is stored under the id of a damaged chunk only if it matches that id.
+ *
+ * How other work treats damage:
+ * - A read that fails with EIO, or ends short, is repeated in blocks of 4 KiB. The blocks count as damaged only if the file can
+ *   still be synced, so a dead disk or server fails the operation and loses no record. After wrong bytes without an error all
+ *   blocks count as lost. An export narrows that down if an image with a block list has the same chunk.
+ * - A capture reads the damaged chunks of the earlier image from the disk, which mends those that only the store has lost. It
+ *   takes an unreadable block that the guest has not written from the earlier image. If that lacks the block too, the chunk gets
+ *   an id that no content has, and is listed.
+ * - A merge saves the remains at an unreadable place before it writes there. A bad sector of the base stays until the guest
+ *   overwrites it. One of the frozen overlay becomes zeros, or the older content if it had entries of a table. A shared base
+ *   that cannot be copied is written from the store.
+ * - The repair asks other peers for one damaged image after the other, for at most a minute between two steps of the scrub. It
+ *   reads the damaged places again after each pass of the scrub.
  */
 import { giveBack } from '../../../protocols/buffers.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'

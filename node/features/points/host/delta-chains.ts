@@ -4,6 +4,8 @@
  *
  * Each holder has chains of its own: the host of a VM begins a new chain at each merge, and the holder of a replica
  * whenever it has resolved a point. The holders exchange only steps, which are the deltas from one point to the next.
+ *
+ * Points go on while a merge hashes, and their deltas then follow the merge's image in the new chain.
  */
 import type { DiskImage, DiskState } from '../../../../protocols/disk-state.ts'
 import { CHUNK_BYTES, DELTA_BYTES_MAX, DELTAS_MAX } from '../../../../protocols/limits.ts'

@@ -1,4 +1,9 @@
-/** Decides whether a scheduled recovery point stores a disk as a delta, or computes the ids of its chunks at once. */
+/**
+ * Decides whether a scheduled recovery point stores a disk as a delta, or computes the ids of its chunks at once.
+ *
+ * A disk never gets a delta if QEMU has no record of its changes, as after a start or after the disk has grown. Nor does a
+ * damaged disk, because only an image can record a bad sector.
+ */
 import { DELTA_BYTES_MAX, DELTA_EXTENTS_MAX } from '../../../../../protocols/limits.ts'
 import { ChunkSet } from '../../../../../storage/images/chunk-set.ts'
 import { type DeltaLayout, layOutDelta } from '../../../../../storage/images/disk-delta.ts'
