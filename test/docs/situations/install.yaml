@@ -22,9 +22,6 @@ commands:
     before: lab until 'godwit status | grep -q "^ready:.*yes"'
     eventually: true
   godwit peer list -c name,site,state:
-    - before: lab until 'godwit peer list | grep -q "heron.*alive"'
-    - eventually: true
+    before: lab until 'godwit peer list | grep -q "heron.*alive"'
   godwit doctor --move heron:
     seconds: 300
-  godwit peer drain heron --move-vms:
-    before: lab until 'godwit raft health && godwit raft health --group site'

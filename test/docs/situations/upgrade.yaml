@@ -2,8 +2,6 @@ hosts: [quay]
 commands:
   apt install ./godwit_*_amd64.deb:
     lacks: the Debian package; test/drills/packages.test.ts installs it
-  godwit peer restart:
-    seconds: 200
   godwit raft list -c group,level:
     varies: '\d+'
   godwit peer list -c name,state,version:
