@@ -31,7 +31,9 @@ test('a site of two hosts gets a witness in another site, and then one on its LA
   appendFileSync(pebble.config, 'witness: true\n')
   await mesh.up(pebble)
   await until('the site to need no other', async () => (await voters()) === 'heron pebble quay')
-  t.regex((await mesh.godwit(quay, ['peer', 'list'])).out, /pebble +harbour +alive, witness/)
+  await until('the list to show the witness', async () =>
+    /pebble +harbour +alive, witness/.test((await mesh.godwit(quay, ['peer', 'list'])).out),
+  )
   t.notRegex((await mesh.godwit(pebble, ['status', '-o', 'wide'])).out, /hypervisor|KVM/)
 
   must(await mesh.godwit(heron, ['site', 'witness', 'harbour', '--remove']))
