@@ -1,7 +1,8 @@
 /** One run of one command: what was typed, the peer it talks to, and the two streams it writes to. */
 import { existsSync } from 'node:fs'
 import { RULES } from '../../protocols/error-rules.ts'
-import { type Absence, GodwitError } from '../../protocols/errors.ts'
+import { GodwitError } from '../../protocols/errors.ts'
+import type { Absence } from '../../protocols/errors/machine.ts'
 import { flagOf, type Flags } from '../base/config/config-keys.ts'
 import { parseDuration } from '../base/duration.ts'
 import type { Answered, ControlClient } from '../endpoints/control/client.ts'

@@ -20,7 +20,7 @@ const VM_LIST: Uses = {
   'node/cli/credentials/key-file.ts': 'the rows of backup',
   'node/rpc/exact-names.ts': 'the rows of commands that destroy something',
   'node/features/older-peers/{command-requests,received,sentences}.ts': 'the peer may run an older release',
-  protocols: 'errors and bounds',
+  'protocols{,/errors}': 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
   'protocols/web/address-attempts.ts': 'any command may connect to a name over a slow link',
   'storage/{pipe-path,zeros,images/image-reader,files/{import/{byte-stream,pipe-frames},system/{durable,full-writes,holes,inodes}}}.ts':

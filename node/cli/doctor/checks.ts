@@ -2,7 +2,8 @@
  * The checks of `godwit doctor`, one row each. A check looks at facts of this host, and of its peer if that runs, and
  * says for each finding what to do. The table in docs/reference/doctor.md is generated from `CHECKS`.
  */
-import { type Absence, describeFailure, nextStep } from '../../../protocols/errors.ts'
+import { describeFailure, nextStep } from '../../../protocols/errors.ts'
+import type { Absence } from '../../../protocols/errors/machine.ts'
 import { describeClock } from '../../base/clock-difference.ts'
 import { listed } from '../../base/text.ts'
 import type { DialBack, StatusView } from '../../rpc/views.ts'

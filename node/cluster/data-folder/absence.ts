@@ -15,7 +15,7 @@
  */
 import { existsSync, readlinkSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import type { Absence } from '../../../protocols/errors.ts'
+import type { Absence } from '../../../protocols/errors/machine.ts'
 import { textOf } from '../../base/files.ts'
 import { isAtOrAbove, mountsIn, unescaped } from '../../drivers/common/file-system.ts'
 import { type MarkFolders, marksIn, wasWiped } from './outside-mark.ts'
