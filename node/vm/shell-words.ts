@@ -1,4 +1,4 @@
-/** Splits shell command lines into words, and quotes words into a line. Pure. */
+/** Splits shell command lines into words. Pure. */
 
 /** Splits a line into words as a shell does, but expands nothing. Returns undefined if a quote is not closed. */
 export function wordsOf(line: string): string[] | undefined {
@@ -17,6 +17,3 @@ export function wordsOf(line: string): string[] | undefined {
   }
   return words
 }
-
-export const shellLine = (...words: string[]): string =>
-  words.map((word) => (/^[\w./:@%+,=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(' ')

@@ -1,9 +1,9 @@
 /** The schema of `health` in a spec (health.ts). */
 import { z } from 'zod'
 import { CHECK_LENGTH_MAX, CHECKS_MAX } from '../../protocols/limits.ts'
+import { shellLine } from '../../protocols/shell-quoting.ts'
 import { HOW_TO_CHECK, isCheck } from './check-text.ts'
 import { HEALTH_SETTINGS, type HealthKey, howToWrite, isAllowed } from './health.ts'
-import { shellLine } from './shell-words.ts'
 
 function setting<Value extends string | number>(key: HealthKey, schema: z.ZodType<Value>) {
   const { otherwise, summary } = HEALTH_SETTINGS[key]

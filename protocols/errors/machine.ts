@@ -1,4 +1,5 @@
 /** The errors of this machine: its data folder, its disks and programs, and the peer's process. */
+import { shellLine } from '../shell-quoting.ts'
 import { row } from './row.ts'
 
 /**
@@ -179,12 +180,9 @@ function sayAbsence({ folder, locked, mountPoint }: Absence): string {
 function afterAbsence({ locked, marks = [], mountPoint }: Absence): string {
   const unlock = locked.length === 0 ? '' : 'systemd-tty-ask-password-agent, to type the passphrase; then '
   if (mountPoint !== undefined)
-    return `${unlock}mount ${quoted(mountPoint)}, or if that disk is gone for good, remove its line from /etc/fstab`
-  return `${unlock}mount its disk. If you have wiped the folder, or lost it for good: rm ${marks.map(quoted).join(' ')}`
+    return `${unlock}mount ${shellLine(mountPoint)}, or if that disk is gone for good, remove its line from /etc/fstab`
+  return `${unlock}mount its disk. If you have wiped the folder, or lost it for good: rm ${shellLine(...marks)}`
 }
-
-const quoted = (path: string): string =>
-  /[^\w/.<>…-]/.test(path) ? `'${path.replaceAll("'", "'\\''")}'` : path
 
 const KEY_FILE_WHY: Readonly<Record<string, string>> = {
   missing: 'does not exist',

@@ -1,6 +1,6 @@
 /** Phrases the result of a study in sentences, and has the wording that the HTML report and the terminal report share. */
-import { shellWords } from '../../node/endpoints/status/page/markup.ts'
 import { many } from '../../node/endpoints/status/page/phrases.ts'
+import { shellLine } from '../../protocols/shell-quoting.ts'
 import { type Measure, medianOf, type StudyResult, worstOf } from '../study/result.ts'
 import { upper } from './curves.ts'
 import { figure, type Scale, scaleOf, withUnit } from './figures.ts'
@@ -72,7 +72,7 @@ export const versionOf = ({ commit, version }: StudyResult): string =>
 export function commandOf({ files, firstSeed, network, question, seeds, target }: StudyResult): string {
   const [plan] = files
   const input = plan === undefined ? ['--peers', String(network.peers)] : [plan.name]
-  return shellWords([
+  return shellLine(
     'godwit',
     'sim',
     'run',
@@ -83,7 +83,7 @@ export function commandOf({ files, firstSeed, network, question, seeds, target }
     String(seeds),
     '--seed',
     String(firstSeed),
-  ])
+  )
 }
 
 /** Says how many runs agree, for example `in 18 of 20 runs`. The text is empty for a study with a single run. */

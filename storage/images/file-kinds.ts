@@ -4,6 +4,7 @@
  * file, external data, extents of a VMDK), because it would read them. This file is pure.
  */
 import { IMAGE_BYTES_MAX } from '../../protocols/limits.ts'
+import { shellLine } from '../../protocols/shell-quoting.ts'
 import type { ImageFormat } from './image-reader.ts'
 
 /** The number of bytes at the start of a file that `inspect` needs. A VMDK's embedded descriptor ends within them. */
@@ -251,6 +252,5 @@ export const diskBytesFor = (contentBytes: number): number =>
  */
 export function withFile(why: string, path: string): string {
   if (!path.startsWith('/')) return why
-  const quoted = /^[\w./:@%+,=-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`
-  return why.replaceAll(/\bFILE\b/g, () => quoted)
+  return why.replaceAll(/\bFILE\b/g, () => shellLine(path))
 }

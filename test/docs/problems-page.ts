@@ -1,6 +1,6 @@
 /** The page of problems: what a peer tells its operators to look at. */
 import { problemsOf } from '../../node/features/monitoring/problems/problems.ts'
-import { shellWords } from '../../node/endpoints/status/page/markup.ts'
+import { shellLine } from '../../protocols/shell-quoting.ts'
 import { EXAMPLES } from '../node/features/monitoring/examples.ts'
 import { inline } from './source.ts'
 
@@ -8,7 +8,7 @@ export function problemsPage(): string {
   const rows = Object.values(EXAMPLES).flatMap((known) =>
     problemsOf(known).map(
       ({ does, kind, level, next, text, title }) =>
-        `| \`${kind}\` | ${level} | **${inline(title)}.** ${inline(text)} | \`${shellWords(next)}\` to ${inline(does)} |`,
+        `| \`${kind}\` | ${level} | **${inline(title)}.** ${inline(text)} | \`${shellLine(...next)}\` to ${inline(does)} |`,
     ),
   )
   return `<!-- Printed from node/features/monitoring/problems/problems.ts by \`npm run docs\`. Change it there. -->

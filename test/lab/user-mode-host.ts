@@ -9,6 +9,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { textOf } from '../../node/base/files.ts'
+import { shellQuoted } from '../../protocols/shell-quoting.ts'
 import { runToEnd } from '../../storage/files/workers/subprocess.ts'
 import { qemu10 } from '../guest/qemu-10.ts'
 import { hostSystem } from '../guest/server-image.ts'
@@ -21,8 +22,6 @@ const COMPILED = join(PROJECT, 'node_modules/.cache/godwit')
 const PACKAGES = ['nfs-kernel-server', 'xfsprogs', 'btrfs-progs', 'gcc', 'libc6-dev']
 /** The host's /tmp is in memory too. Only pages that it uses are taken from this machine. */
 const MEMORY = '6G'
-
-const quoted = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
 
 /**
  * Runs a command as root in this checkout, of which the host can write only the compile cache. Its output appears on standard output.
@@ -41,8 +40,8 @@ export async function runWithNfs(argv: readonly string[], env: readonly string[]
     `PATH=${dirname(process.execPath)}:/usr/sbin:/usr/bin`,
     `XDG_CACHE_HOME=${dirname(qemu)}`,
   ]
-  const command = ['env', ...variables, ...env, ...argv].map(quoted).join(' ')
-  const script = `cd ${quoted(PROJECT)} && mount -t hostfs -o ${quoted(COMPILED)} none ${quoted(COMPILED)} && exec ${command}`
+  const command = ['env', ...variables, ...env, ...argv].map(shellQuoted).join(' ')
+  const script = `cd ${shellQuoted(PROJECT)} && mount -t hostfs -o ${shellQuoted(COMPILED)} none ${shellQuoted(COMPILED)} && exec ${command}`
   const shares = [dirname(process.execPath), PROJECT, qemu, '/usr/lib/uml/modules']
   writeFileSync(at('command'), script)
   writeFileSync(at('shares'), `${shares.join('\n')}\n`)

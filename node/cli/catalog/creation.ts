@@ -3,8 +3,8 @@
  * it, and gives the VM what a cloud image needs to be of use.
  */
 import { randomInt } from 'node:crypto'
+import { shellLine } from '../../../protocols/shell-quoting.ts'
 import { clean } from '../../base/text.ts'
-import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { CATALOG_NAME } from '../commands/arguments.ts'
 import { runImport } from '../commands/job.ts'
 import { unless, usage } from '../failures.ts'
@@ -160,7 +160,7 @@ const newPassword = (): string =>
   Array.from({ length: 12 }, () => LETTERS[randomInt(LETTERS.length)]).join('')
 
 function howToLogIn(vm: string, user: string, password: string | undefined, hasKey: boolean): string[] {
-  const line = (...words: string[]): string => shellWords(['godwit', 'vm', ...words])
+  const line = (...words: string[]): string => shellLine('godwit', 'vm', ...words)
   const ssh = hasKey ? [`log in by SSH: ${line('ssh', `${user}@${vm}`)}`] : []
   if (password !== undefined)
     return [`log in as ${user} with the password ${password}: ${line('console', vm)}`, ...ssh]

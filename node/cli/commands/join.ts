@@ -1,6 +1,7 @@
 /** `init` and `join`: make the data folder of a new peer, and keep its options for `up`. */
 import { type Failure, GodwitError } from '../../../protocols/errors.ts'
 import type { Token } from '../../../protocols/join/token.ts'
+import { shellLine } from '../../../protocols/shell-quoting.ts'
 import type { Read } from '../../base/config/config.ts'
 import type { Flags } from '../../base/config/config-keys.ts'
 import type { Join } from '../../cluster/data-folder/init.ts'
@@ -10,7 +11,6 @@ import { CONFIG_OPTIONS } from '../config-options.ts'
 import { isAtTerminal, isYes } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
 import { spelled } from '../../../protocols/phrases.ts'
 import { SMALL_PACKETS_ADVICE } from '../../../protocols/small-packets-advice.ts'
@@ -193,7 +193,7 @@ function up(flags: Flags): string {
   const words = Object.entries(flags).flatMap(([flag, value]) => {
     if (value === undefined || flag === 'name') return []
     if (typeof value === 'boolean') return [value ? `--${flag}` : `--no-${flag}`]
-    return [value].flat().map((each) => `--${flag} ${shellWords([each])}`)
+    return [value].flat().map((each) => `--${flag} ${shellLine(each)}`)
   })
   return ['godwit up', ...words].join(' ')
 }

@@ -5,6 +5,7 @@ import { existsSync } from 'node:fs'
 import { constants, homedir } from 'node:os'
 import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
+import { shellQuoted } from '../../../protocols/shell-quoting.ts'
 import { SIGNALLED, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { askForTicket } from './visit.ts'
@@ -67,6 +68,6 @@ function withLogin(session: Session, user: string): string[] {
  * path has a double quote.
  */
 function quoted(word: string): string {
-  const whole = process.platform === 'win32' ? `"${word}"` : `'${word.replaceAll("'", String.raw`'\''`)}'`
+  const whole = process.platform === 'win32' ? `"${word}"` : shellQuoted(word)
   return whole.replaceAll('%', '%%')
 }

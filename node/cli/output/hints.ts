@@ -1,9 +1,9 @@
 /** Rewrites the messages of a peer in the words that the operator has typed. */
+import { shellLine } from '../../../protocols/shell-quoting.ts'
 import { withSitesInCommands } from '../../base/suggested-commands.ts'
 import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'
 import type { Values, Words } from '../invocation.ts'
 import { flagOf } from '../../base/config/config-keys.ts'
-import { shellLine } from '../../vm/shell-words.ts'
 import { withLocalTimes } from '../input/times.ts'
 
 /**

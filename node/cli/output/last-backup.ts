@@ -2,7 +2,7 @@
  * Describes a VM's last backup for `vm show`. It reads the jobs that the peer knows, because a repository may be slow,
  * or open only to another peer.
  */
-import { shellWords } from '../../endpoints/status/page/markup.ts'
+import { shellLine } from '../../../protocols/shell-quoting.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { humanDuration } from './human.ts'
@@ -20,5 +20,5 @@ export function lastBackupText(
     .toSorted((a, b) => b.atMs - a.atMs)
   if (last !== undefined) return `${humanDuration(Math.max(0, nowMs - last.atMs))} ago, in ${last.place}`
   const [rule] = protect?.backups ?? []
-  return rule && `see ${shellWords(['godwit', 'backup', 'list', rule.to, vm.name])}, on ${rule.via}`
+  return rule && `see ${shellLine('godwit', 'backup', 'list', rule.to, vm.name)}, on ${rule.via}`
 }

@@ -1,7 +1,7 @@
 /** Formats problems for a terminal, with the same text as the status page and the command to type. */
 import { styleText } from 'node:util'
+import { shellLine } from '../../../protocols/shell-quoting.ts'
 import type { ProblemView } from '../../rpc/views.ts'
-import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { span } from '../../endpoints/status/page/phrases.ts'
 import { clean, listed, shownWithSites } from '../../base/text.ts'
 
@@ -52,6 +52,6 @@ function lines(
     `${colour ? styleText([TONES[level], 'bold'], head, { validateStream: false }) : head}${time}`,
     `   ${clean(text)}`,
     `   To ${does}${on === '' ? '' : `, on ${clean(on)}`}:`,
-    `     ${clean(shellWords(next))}`,
+    `     ${clean(shellLine(...next))}`,
   ].map((line) => line.replaceAll('\u00a0', ' '))
 }

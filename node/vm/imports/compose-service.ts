@@ -1,12 +1,12 @@
 /** Builds the parts of a container's spec from the keys of a Compose service (compose.ts). */
 import { FORWARDS_MAX } from '../../../protocols/limits.ts'
+import { shellLine } from '../../../protocols/shell-quoting.ts'
 import { variablesIn } from '../env-file.ts'
 import { HEALTH_SETTINGS, isAllowed } from '../health.ts'
 import { readEnvFile, secondsIn, type Variables, wordsIn } from './compose-text.ts'
 import { forCommand, forShell, type Passwords, SECRET_NAME, URL_WITH_LOGIN } from './compose-passwords.ts'
 import type { Value } from './compose-value.ts'
 import { bytesIn, type Keys, mibOf, nameFor, numberIn } from './foreign-vm.ts'
-import { shellLine } from '../shell-words.ts'
 
 /** A mounted text file. `name` is its path inside the mounted folder, or empty if the file itself is mounted. */
 export type TextFile = { readonly name: string; readonly text: string; readonly isProgram?: boolean }

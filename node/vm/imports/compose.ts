@@ -4,6 +4,7 @@
  * under its service name.
  */
 import { crc32 } from 'node:zlib'
+import { shellLine } from '../../../protocols/shell-quoting.ts'
 import type { YamlDocument } from '../../base/config/yaml.ts'
 import {
   cardsOf,
@@ -15,7 +16,6 @@ import {
   type Project,
   variablesOf,
 } from './compose-service.ts'
-import { shellLine } from '../shell-words.ts'
 import { Passwords } from './compose-passwords.ts'
 import { Value } from './compose-value.ts'
 import {

@@ -3,6 +3,7 @@
  * read. The code is pure.
  */
 import { posix } from 'node:path'
+import { shellQuoted } from '../../../../protocols/shell-quoting.ts'
 import type { ContainerProcess } from '../../../vm/container-process.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
@@ -67,7 +68,7 @@ const isFixed = ({ address, address6 }: Card): boolean => (address ?? address6) 
  */
 const isLeftToSystem = (card: Card): boolean => card.kind === 'bridge' && !isFixed(card)
 
-const quoted = (word: string | number): string => `'${String(word).replaceAll("'", `'\\''`)}'`
+const quoted = (word: string | number): string => shellQuoted(String(word))
 const call = (name: string, ...words: (string | number)[]): string => [name, ...words.map(quoted)].join(' ')
 
 function settingsOf(

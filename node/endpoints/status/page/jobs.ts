@@ -1,7 +1,8 @@
 /** Renders the running jobs: moves with their steps, and other long jobs. */
+import { shellLine } from '../../../../protocols/shell-quoting.ts'
 import type { Job, PageData, Vm } from './data.ts'
 import { moveActivity, percentDone, shownOf, stageOf, STAGES, stepName } from './job-steps.ts'
-import { html, type Markup, name, shellWords } from './markup.ts'
+import { html, type Markup, name } from './markup.ts'
 import { clock, part, rate, short, span } from './phrases.ts'
 
 /** The rate, in bytes per second, below which neither a speed nor a remaining time is shown. */
@@ -23,7 +24,7 @@ export function jobs(data: PageData): Markup {
         ({ job, name: vm, site }) =>
           html`<li class="move" data-key="${job}">
             <h3>${name(vm)}: leaves ${name(site)}</h3>
-            <code>${shellWords(['godwit', 'job', 'watch', job])}</code>
+            <code>${shellLine('godwit', 'job', 'watch', job)}</code>
           </li>`,
       )}
     </ul>
@@ -112,6 +113,6 @@ function move(job: Job): Markup {
     <p class="soft">
       ${amount(job)}${job.waitsFor && html` It runs on at ${name(job.site ?? '')}${typeof job.cancelsAt === 'string' && `; the move is given up at ${clock(job.cancelsAt)}`}.`}
     </p>
-    <code>${shellWords(['godwit', 'job', 'watch', job.id])}</code>
+    <code>${shellLine('godwit', 'job', 'watch', job.id)}</code>
   </li>`
 }

@@ -45,9 +45,3 @@ export function html(written: readonly string[], ...holes: readonly Hole[]): Mar
 
 /** Renders a name, isolated from the writing direction of the surrounding text. */
 export const name = (text: string): Markup => html`<bdi>${text}</bdi>`
-
-/** Quotes the words of a command for a shell, so that the command is safe to paste whatever a VM is called. */
-export const shellWords = (words: readonly string[]): string =>
-  words
-    .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`))
-    .join(' ')

@@ -1,7 +1,8 @@
 /** Renders the top of the status page: the peer that serves it, the current problems, and the key figures of the mesh. */
+import { shellLine } from '../../../../protocols/shell-quoting.ts'
 import type { ProblemView } from '../../../rpc/views.ts'
 import type { Job, Look, PageData } from './data.ts'
-import { html, type Markup, name, shellWords } from './markup.ts'
+import { html, type Markup, name } from './markup.ts'
 import { stepName } from './job-steps.ts'
 import { downtime, leftMs, movesElsewhere } from './jobs.ts'
 import { busy, isCrowded } from './links.ts'
@@ -60,7 +61,7 @@ function item(problem: ProblemView, isFirst: boolean, nowMs: number): Markup {
     <div class="type">
       <span class="soft">Type this${on !== '' && html` on <b>${name(on)}</b>`} to ${does}</span>
       <div class="command">
-        <code>${shellWords(next)}</code><button type="button" class="script-only" data-copy>Copy</button>
+        <code>${shellLine(...next)}</code><button type="button" class="script-only" data-copy>Copy</button>
       </div>
     </div>
   </li>`

@@ -5,8 +5,9 @@ import { pageReader } from '../../../../node/endpoints/status/page-data.ts'
 import { filled } from '../../../../node/endpoints/status/page-routes.ts'
 import { applyChanges, changesBetween } from '../../../../node/endpoints/status/page/changes.ts'
 import { FIRST_LOOK, type PageData } from '../../../../node/endpoints/status/page/data.ts'
-import { escapeText, html, put, shellWords } from '../../../../node/endpoints/status/page/markup.ts'
+import { escapeText, html, put } from '../../../../node/endpoints/status/page/markup.ts'
 import { draw } from '../../../../node/endpoints/status/page/parts.ts'
+import { shellLine } from '../../../../protocols/shell-quoting.ts'
 import { madeMesh, move, repliesOf, type Trouble } from './made-mesh.ts'
 
 const NOW = Date.parse('2026-11-21T12:00:00.000Z')
@@ -52,8 +53,8 @@ test('hosts and sites are called reachable, as in the glossary', async (t) => {
 })
 
 test('a command is pasted as it is meant', (t) => {
-  t.is(shellWords(['godwit', 'vm', 'show', 'hill/web']), 'godwit vm show hill/web')
-  t.is(shellWords(['a b', "it's", '$(x)']), String.raw`'a b' 'it'\''s' '$(x)'`)
+  t.is(shellLine('godwit', 'vm', 'show', 'hill/web'), 'godwit vm show hill/web')
+  t.is(shellLine('a b', "it's", '$(x)'), String.raw`'a b' 'it'\''s' '$(x)'`)
 })
 
 test('the server fills every part, and leaves out what the peer does not have', async (t) => {

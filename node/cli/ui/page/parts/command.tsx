@@ -2,7 +2,7 @@
 import { Check, Copy } from 'lucide-preact'
 import { Fragment } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { shellWords } from '../../../../endpoints/status/page/markup.ts'
+import { shellLine } from '../../../../../protocols/shell-quoting.ts'
 import { type Order, wordsOf } from '../../model/orders.ts'
 import { setup } from '../state/mesh.ts'
 import { LOST, type Run } from '../state/runs.ts'
@@ -39,12 +39,13 @@ export const ShellLines = ({ lines }: { lines: readonly (readonly string[])[] })
         {words.map((word, at) => {
           if (isFlag(words[at - 1]) && !isFlag(word)) return null
           // A line does not break between a flag and its value.
-          const value = isFlag(word) && !isFlag(words[at + 1]) ? shellWords(words.slice(at + 1, at + 2)) : ''
+          const value =
+            isFlag(word) && !isFlag(words[at + 1]) ? shellLine(...words.slice(at + 1, at + 2)) : ''
           return (
             <Fragment key={at}>
               {at > 0 && ' '}
               <span>
-                <span class={isFlag(word) ? 'sea' : ''}>{shellWords([word])}</span>
+                <span class={isFlag(word) ? 'sea' : ''}>{shellLine(word)}</span>
                 {value && ` ${value}`}
               </span>
             </Fragment>
@@ -52,7 +53,7 @@ export const ShellLines = ({ lines }: { lines: readonly (readonly string[])[] })
         })}
       </code>
     ))}
-    <CopyButton label="Copy the command" text={lines.map(shellWords).join(' &&\n')} />
+    <CopyButton label="Copy the command" text={lines.map((words) => shellLine(...words)).join(' &&\n')} />
   </div>
 )
 

@@ -1,7 +1,7 @@
 /** The bar at the foot of every page. It shows the newest command, and opens into the list of all recent commands. */
 import { ChevronDown, ChevronUp, Terminal } from 'lucide-preact'
 import { useState } from 'preact/hooks'
-import { shellWords } from '../../../../endpoints/status/page/markup.ts'
+import { shellLine } from '../../../../../protocols/shell-quoting.ts'
 import { tasks } from '../state/runs.ts'
 import { Progress, ShellLines } from './command.tsx'
 import { Sign } from './layout.tsx'
@@ -17,7 +17,7 @@ export function TaskBar() {
       <button class="row" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
         <Terminal />
         <b>Commands</b>
-        <code class="clipped wide">{shown && shellWords(['godwit', ...(shown.lines[0] ?? [])])}</code>
+        <code class="clipped wide">{shown && shellLine('godwit', ...(shown.lines[0] ?? []))}</code>
         {shown && shown.exit !== null && <Sign tone={shown.exit === 0 ? 'good' : 'bad'} />}
         {shown?.question ? (
           <b class="warn grow">waits for your answer</b>
