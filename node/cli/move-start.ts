@@ -1,9 +1,10 @@
 /** Starts one move and follows it. */
+import { humanBytes, span } from '../../protocols/amounts.ts'
 import { describeFailure, failureOf } from '../../protocols/errors.ts'
 import type { MoveForecast } from '../rpc/views.ts'
 import { start } from './commands/job.ts'
 import { agreed } from './input/confirmation.ts'
-import { humanBytes, humanRange, humanSeconds } from './output/human.ts'
+import { humanRange } from './output/human.ts'
 import { askDry, type Rehearsal } from './rehearsal.ts'
 import type { Session } from './session.ts'
 import { many } from '../endpoints/status/page/phrases.ts'
@@ -60,7 +61,7 @@ export async function forecast(
 
 function forecastLine(name: string, expected: MoveForecast): string {
   const { downtimeSeconds, host, mode, ranges, rounds = 0, seconds, whyCold, wireBytes } = expected
-  const span = (value: number): string => humanSeconds(value * 1_000)
+  const duration = (value: number): string => span(value * 1_000)
   const sent = `the move to ${host} sends ${humanRange(ranges?.wireBytes, wireBytes, humanBytes, 'about ')}`
   if (seconds === null || downtimeSeconds === null) return `${sent}; the speed of the link is not known`
   const state = mode === 'live' || mode === 'warm' ? 'paused' : 'off'
@@ -69,6 +70,6 @@ function forecastLine(name: string, expected: MoveForecast): string {
   const off =
     downtimeSeconds === 0
       ? ''
-      : `; ${name} is ${state} for ${humanRange(ranges?.downtimeSeconds, downtimeSeconds, span, 'about ')}${why}`
-  return `${sent}${inRounds}, and takes ${humanRange(ranges?.seconds, seconds, span)}${off}`
+      : `; ${name} is ${state} for ${humanRange(ranges?.downtimeSeconds, downtimeSeconds, duration, 'about ')}${why}`
+  return `${sent}${inRounds}, and takes ${humanRange(ranges?.seconds, seconds, duration)}${off}`
 }

@@ -1,5 +1,5 @@
 /** The errors of images: their chunks, their copies, and the sources from which they are imported. */
-import { size, span } from '../amounts.ts'
+import { humanBytes, span } from '../amounts.ts'
 import { many } from '../plural.ts'
 import { row } from './row.ts'
 
@@ -47,14 +47,14 @@ export const IMAGE_ERRORS = {
     retry: true,
     exit: 4,
     say: (f) => {
-      const needed = f.neededBytes === 0 ? 'room' : `about ${size(f.neededBytes)}`
-      const amounts = `${f.what} needs ${needed}, and ${size(f.freeBytes)} are free`
+      const needed = f.neededBytes === 0 ? 'room' : `about ${humanBytes(f.neededBytes)}`
+      const amounts = `${f.what} needs ${needed}, and ${humanBytes(f.freeBytes)} are free`
       if (f.pool !== undefined) return `${amounts} in pool ${f.pool}, so its disks stay where they are`
-      const used = `images and kept copies use ${size(f.usedBytes)}`
+      const used = `images and kept copies use ${humanBytes(f.usedBytes)}`
       const why =
         f.quotaBytes === null
           ? `the disk is nearly full; ${used}`
-          : `${used} of a quota of ${size(f.quotaBytes)}`
+          : `${used} of a quota of ${humanBytes(f.quotaBytes)}`
       return `${amounts} for images on this peer: ${why}`
     },
     next: (f) =>

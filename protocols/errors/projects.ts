@@ -1,5 +1,5 @@
 /** The errors of projects, and of the rights of operators and sites. */
-import { size } from '../amounts.ts'
+import { humanBytes } from '../amounts.ts'
 import { row } from './row.ts'
 
 export const PROJECT_ERRORS = {
@@ -15,7 +15,7 @@ export const PROJECT_ERRORS = {
     retry: false,
     exit: 4,
     say: (f) => {
-      const amount = (n: number): string => (f.resource === 'cpus' ? `${n}` : size(n * 1024 ** 2))
+      const amount = (n: number): string => (f.resource === 'cpus' ? `${n}` : humanBytes(n * 1024 ** 2))
       const what = f.resource === 'cpus' ? 'CPU' : f.resource === 'diskMiB' ? 'disk' : 'memory'
       return `${f.vm} exceeds the ${what} quota of project ${f.project} at the site: it needs ${amount(f.more)} more, and ${amount(f.used)} of ${amount(f.limit)} are in use`
     },

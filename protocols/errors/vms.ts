@@ -1,5 +1,5 @@
 /** The errors of VMs, and of the commands that wait for a VM's site or host. */
-import { size, span } from '../amounts.ts'
+import { humanBytes, span } from '../amounts.ts'
 import type { Cause } from '../causes.ts'
 import type { Words } from '../phrases.ts'
 import { row } from './row.ts'
@@ -22,7 +22,7 @@ export const VM_ERRORS = {
     retry: true,
     exit: 4,
     say: (f) =>
-      `${f.vm} has started early, and ${size(f.missingBytes)} of its disks are still to come${f.leftMs === undefined ? '' : `, in about ${span(f.leftMs)}`}`,
+      `${f.vm} has started early, and ${humanBytes(f.missingBytes)} of its disks are still to come${f.leftMs === undefined ? '' : `, in about ${span(f.leftMs, 'rough')}`}`,
     next: (f) => `godwit wait ${f.vm} --for complete`,
   }),
   QUEUE_FULL: row<{ site?: string }>({

@@ -1,5 +1,5 @@
 /** Prints docs/reference/limits.md: the bounds of protocols/limits.ts that a user can run into, in readable units. */
-import { size } from '../../protocols/amounts.ts'
+import { humanBytes } from '../../protocols/amounts.ts'
 import * as limits from '../../protocols/limits.ts'
 
 type Row = readonly [what: string, value: string]
@@ -47,28 +47,28 @@ const SECTIONS: Readonly<Record<string, readonly Row[]>> = {
     ['tags, and likewise services', count(limits.TAGS_MAX)],
     ['entries in each list of `placement`', count(limits.RULES_MAX)],
     ['health checks, and likewise checks after a move', count(limits.CHECKS_MAX)],
-    ['size of a spec', size(limits.SPEC_BYTES_MAX)],
+    ['size of a spec', humanBytes(limits.SPEC_BYTES_MAX)],
     ['characters of user data', count(limits.USER_DATA_LENGTH_MAX)],
-    ['size of a secret', size(limits.SECRET_BYTES_MAX)],
-    ['standard input of `vm exec`', size(limits.EXEC_INPUT_BYTES_MAX)],
+    ['size of a secret', humanBytes(limits.SECRET_BYTES_MAX)],
+    ['standard input of `vm exec`', humanBytes(limits.EXEC_INPUT_BYTES_MAX)],
     ['connections of one `vm forward`', count(limits.GUEST_FORWARDS_MAX)],
   ],
   Images: [
-    ['size of an image', size(limits.IMAGE_BYTES_MAX)],
+    ['size of an image', humanBytes(limits.IMAGE_BYTES_MAX)],
     ['older versions under one name', count(limits.IMAGE_VERSIONS_MAX)],
     ['pinned images of a host', count(limits.PINS_MAX)],
     ['images of a mesh that are pinned with `--copies`', count(limits.MESH_PINS_MAX)],
     ['copies of such an image', count(limits.COPIES_MAX)],
     ['images that a host publishes', count(limits.PUBLICATIONS_MAX)],
     ['imports from outside the mesh that a host runs at once', count(limits.OUTSIDE_IMPORTS_MAX)],
-    ['size of a .torrent file', size(limits.TORRENT_BYTES_MAX)],
+    ['size of a .torrent file', humanBytes(limits.TORRENT_BYTES_MAX)],
     [
       `unpacked size, if a file is compressed twice or outgrows the host's disk`,
-      `${count(limits.UNPACKED_RATIO_MAX)} times the packed size, or ${size(limits.UNPACKED_BYTES_FREE)} if that is more`,
+      `${count(limits.UNPACKED_RATIO_MAX)} times the packed size, or ${humanBytes(limits.UNPACKED_BYTES_FREE)} if that is more`,
     ],
   ],
   'Container images': [
-    ['size of the files in all layers, with their holes', size(limits.CONTAINER_BYTES_MAX)],
+    ['size of the files in all layers, with their holes', humanBytes(limits.CONTAINER_BYTES_MAX)],
     ['files in all layers', count(limits.CONTAINER_FILES_MAX)],
     ['layers', count(limits.CONTAINER_LAYERS_MAX)],
     ['bytes of a path', count(limits.CONTAINER_PATH_BYTES_MAX)],
@@ -89,8 +89,8 @@ const SECTIONS: Readonly<Record<string, readonly Row[]>> = {
   ],
   Relays: [
     ['peers that one relay keeps reachable', count(limits.RELAY_SLOTS_MAX)],
-    ['rate of one transfer through a relay', `${size(limits.CIRCUIT_BULK_BYTES_PER_S)}/s`],
-    ['data of a relayed connection, before it is dialled again', size(limits.CIRCUIT_BYTES_MAX)],
+    ['rate of one transfer through a relay', `${humanBytes(limits.CIRCUIT_BULK_BYTES_PER_S)}/s`],
+    ['data of a relayed connection, before it is dialled again', humanBytes(limits.CIRCUIT_BYTES_MAX)],
     ['lifetime of a relayed connection', days(limits.CIRCUIT_MS_MAX)],
   ],
   Fleets: [
@@ -98,7 +98,7 @@ const SECTIONS: Readonly<Record<string, readonly Row[]>> = {
     ['VMs of one fleet at one site', count(limits.FLEET_COUNT_MAX)],
     ['waves of a rollout', count(limits.WAVES_MAX)],
     ['images of a revision', count(limits.FLEET_IMAGES_MAX)],
-    ['size of a revision', size(limits.REVISION_BYTES_MAX)],
+    ['size of a revision', humanBytes(limits.REVISION_BYTES_MAX)],
     ['revisions that are kept for a rollback', count(limits.REVISIONS_KEPT)],
     ['lifetime of the snapshot from before an update', days(limits.UPDATE_SNAPSHOT_MS)],
   ],

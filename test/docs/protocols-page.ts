@@ -1,5 +1,5 @@
 /** Prints docs/internals/protocols.md from the catalogue of conversations and the table of features. */
-import { size } from '../../protocols/amounts.ts'
+import { humanBytes } from '../../protocols/amounts.ts'
 import { type Conversation, CONVERSATIONS } from '../../protocols/catalogue.ts'
 import { FEATURES } from '../../protocols/features.ts'
 import { BAD_FRAMES_PER_MINUTE_MAX } from '../../protocols/limits.ts'
@@ -79,6 +79,6 @@ ${newer.map(({ level, name, until }) => `| ${level} | ${name} | ${until} |`).joi
 
 function conversationRow({ name, id, over, what, frames, source }: Conversation): string {
   const title = source === undefined ? name : `[${name}](../../${source})`
-  const largest = frames.length === 0 ? '' : size(Math.max(...frames.map(({ bytesMax }) => bytesMax)))
+  const largest = frames.length === 0 ? '' : humanBytes(Math.max(...frames.map(({ bytesMax }) => bytesMax)))
   return `| ${title} | \`${id}\` | ${over} | ${inline(what)} | ${largest} |`
 }

@@ -1,5 +1,6 @@
 /** The form of a column, a function for each type of value, and columns that several kinds of answers have. */
-import { humanAge, humanBytes, humanShare, humanTime } from '../output/human.ts'
+import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanAge, humanShare, humanTime } from '../output/human.ts'
 import { localTime } from '../input/times.ts'
 
 export type Cell = string | number | boolean | null

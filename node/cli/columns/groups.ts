@@ -1,4 +1,5 @@
 /** Columns of `status` and of the `raft` commands. */
+import { humanBytes } from '../../../protocols/amounts.ts'
 import { printGeneration } from '../../../protocols/epoch.ts'
 import type { Succession } from '../../cluster/data-folder/successor/first-logs.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -13,7 +14,7 @@ import type {
   TransferView,
 } from '../../rpc/views.ts'
 import { describeClock } from '../../base/clock-difference.ts'
-import { humanAge, humanBytes, humanDuration } from '../output/human.ts'
+import { humanAge, humanDuration } from '../output/human.ts'
 import {
   type Column,
   count,

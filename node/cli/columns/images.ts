@@ -1,4 +1,5 @@
 /** Columns of the `image` commands. */
+import { humanBytes } from '../../../protocols/amounts.ts'
 import type {
   CopiesView,
   ImageView,
@@ -8,7 +9,7 @@ import type {
   PlanView,
   PruneItem,
 } from '../../rpc/views.ts'
-import { humanBytes, humanShare } from '../output/human.ts'
+import { humanShare } from '../output/human.ts'
 import {
   bytes,
   count,

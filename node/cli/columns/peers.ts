@@ -1,4 +1,5 @@
 /** Columns of the `peer`, `site` and `token` commands, and of `doctor`. */
+import { humanBytes } from '../../../protocols/amounts.ts'
 import type { Verdict } from '../../drivers/program/check.ts'
 import type { DeliveryView } from '../../features/monitoring/test-alert.ts'
 import type { Replacement } from '../../cluster/data-folder/replace.ts'
@@ -6,7 +7,7 @@ import type { Answer } from '../../rpc/operations.ts'
 import { budgetText } from '../../rpc/budget-text.ts'
 import type { PeerView, RemovalView, RoundTripView, SiteView, TokenView } from '../../rpc/views.ts'
 import type { Finding } from '../doctor/finding.ts'
-import { humanBytes, humanTime } from '../output/human.ts'
+import { humanTime } from '../output/human.ts'
 import {
   bytes,
   type Column,

@@ -1,6 +1,6 @@
 /** Columns of the `project` commands and of `usage`. */
+import { humanBytes } from '../../../protocols/amounts.ts'
 import type { ProjectDetail, ProjectView, UsageView } from '../../rpc/operations/projects.ts'
-import { humanBytes } from '../output/human.ts'
 import { bytes, type Column, count, list, MIB, shownAs, view, type View, type Views } from './column.ts'
 
 const project: Column<ProjectView>[] = [

@@ -1,4 +1,5 @@
 /** Columns of the `vm` commands. */
+import { humanBytes, span } from '../../../protocols/amounts.ts'
 import type { LeftBehind } from '../../vm/imports/foreign-vm.ts'
 import type { MoveForecast, Range, VmView } from '../../rpc/views.ts'
 import type { GuestAddresses } from '../../drivers/guest-access/addresses.ts'
@@ -7,7 +8,7 @@ import { describeSiteFailover } from '../../vm/site-failover.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'
-import { humanBytes, humanDuration, humanRange, humanSeconds } from '../output/human.ts'
+import { humanDuration, humanRange } from '../output/human.ts'
 import {
   bytes,
   fullName,
@@ -111,7 +112,7 @@ type Detail = {
   access?: GuestAddresses & { atNextStart?: string[] }
 }
 
-const spanOf = (seconds: number | null): string => (seconds === null ? '-' : humanSeconds(seconds * 1_000))
+const spanOf = (seconds: number | null): string => (seconds === null ? '-' : span(seconds * 1_000))
 const spansOf = (range: Range | null | undefined, seconds: number | null): string =>
   seconds === null ? '-' : humanRange(range, seconds, spanOf)
 

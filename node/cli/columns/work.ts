@@ -1,8 +1,9 @@
 /** Columns of the `job`, `diff`, `config` and `version` commands. */
+import { span } from '../../../protocols/amounts.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { percentDone, shownOf, stepName } from '../../endpoints/status/page/job-steps.ts'
 import type { Entry } from '../files/entry.ts'
-import { humanDuration, humanRange, humanSeconds } from '../output/human.ts'
+import { humanDuration, humanRange } from '../output/human.ts'
 import { amountOf, windowOf } from '../output/progress.ts'
 import { bytes, count, rate, seen, time, view, type Views, WIDE } from './column.ts'
 
@@ -72,9 +73,9 @@ function downtimeOf({
   standstillRangeMs,
   state,
 }: JobView): string {
-  if (standstillMs !== null) return humanSeconds(standstillMs)
+  if (standstillMs !== null) return span(standstillMs)
   return state === 'running' && typeof expected === 'number'
-    ? humanRange(standstillRangeMs, expected, humanSeconds, 'about ')
+    ? humanRange(standstillRangeMs, expected, span, 'about ')
     : '-'
 }
 

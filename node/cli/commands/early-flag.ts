@@ -1,5 +1,5 @@
 /** The flag `--early`, and the hint at it for a start that will wait for minutes. */
-import { size, span } from '../../../protocols/amounts.ts'
+import { humanBytes, span } from '../../../protocols/amounts.ts'
 import { FRAME_SHARE, WAN_BYTES_PER_S } from '../../../protocols/limits.ts'
 import type { Session } from '../session.ts'
 
@@ -25,8 +25,8 @@ export function hintAtEarly(
   const bytes = sizes.reduce<number>((sum, each = 0) => sum + each, 0)
   const waitMs = (1_000 * FRAME_SHARE * bytes) / WAN_BYTES_PER_S
   if (waitMs < HINT_MS || session.has('early')) return
-  const condition = of === 'disks' ? `if the ${size(bytes)} of disks are full, ` : ''
+  const condition = of === 'disks' ? `if the ${humanBytes(bytes)} of disks are full, ` : ''
   session.note(
-    `${condition}the download may take ${span(waitMs)} at 20 Mbit/s; with --early, a guest starts before its disks have arrived`,
+    `${condition}the download may take ${span(waitMs, 'rough')} at 20 Mbit/s; with --early, a guest starts before its disks have arrived`,
   )
 }

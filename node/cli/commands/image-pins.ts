@@ -1,9 +1,9 @@
 /** Commands that keep images on a peer, delete unused ones, or show what uses its disk space. */
+import { humanBytes } from '../../../protocols/amounts.ts'
 import type { PruneItem } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
-import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { IMAGE } from './arguments.ts'

@@ -1,4 +1,5 @@
 /** `vm create`: makes a spec from a file or from flags, sends it, and waits until the VM runs. */
+import { humanBytes } from '../../../protocols/amounts.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { FRAME_SHARE, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { isSynchronous } from '../../vm/protection.ts'
@@ -32,7 +33,6 @@ import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { tellChoice } from '../output/choice-text.ts'
-import { humanBytes } from '../output/human.ts'
 import { BUS_FLAG, withBuses } from './vm-disk-flags.ts'
 import type { Nic } from './nic-flag.ts'
 import { VOLUME_FLAG, volumeOf } from './volume-flag.ts'

@@ -2,6 +2,7 @@
  * The checks of `godwit doctor`, one row each. A check looks at facts of this host, and of its peer if that runs, and
  * says for each finding what to do. The table in docs/reference/doctor.md is generated from `CHECKS`.
  */
+import { humanBytes } from '../../../protocols/amounts.ts'
 import { describeFailure, nextStep } from '../../../protocols/errors.ts'
 import type { Absence } from '../../../protocols/errors/machine.ts'
 import { describeClock } from '../../base/clock-difference.ts'
@@ -120,9 +121,6 @@ type Check = {
 
 /** The number of trusted sites from which the check warns. Fewer sites usually all belong to one person. */
 const MANY_SITES = 5
-const GIB = 1024 ** 3
-const size = (bytes: number): string =>
-  bytes < GIB ? `${Math.floor(bytes / 1024 ** 2)} MiB` : `${(bytes / GIB).toFixed(1)} GiB`
 /** Less free disk space than this is a problem. Images are refused at 2 %, but running VMs keep writing. */
 const FREE_SHARE_MIN = 0.05
 const FREE_SHARE_LOW = 0.15
@@ -513,7 +511,7 @@ export const CHECKS: readonly Check[] = [
       if (totalBytes === 0)
         return [problem(`the file system of ${dataDir} cannot be read`, `df -h ${dataDir}`)]
       const share = freeBytes / totalBytes
-      const room = `${size(freeBytes)} of ${size(totalBytes)} are free for ${dataDir}`
+      const room = `${humanBytes(freeBytes)} of ${humanBytes(totalBytes)} are free for ${dataDir}`
       const next = 'godwit image prune --dry-run shows what can go; or another disk, with --data-dir'
       const rows = [
         share < FREE_SHARE_MIN

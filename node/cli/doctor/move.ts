@@ -6,6 +6,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { Readable } from 'node:stream'
+import { humanBytes, span } from '../../../protocols/amounts.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { withFile } from '../../../storage/pipe-path.ts'
 import type { JobView, PeerView, VmView } from '../../rpc/views.ts'
@@ -13,7 +14,6 @@ import { Wait } from '../waits/wait.ts'
 import { type Finding, type Found, ok, problem, skipped, warning } from './finding.ts'
 import { type Beat, lastBeat, tinyGuestDisk } from './tiny-guest.ts'
 import { envelopeOf, failureOfJob, unless, usage } from '../failures.ts'
-import { humanBytes, humanSeconds } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { sending, withSocket } from '../standard-streams.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
@@ -108,7 +108,7 @@ class Trial {
         this.#session.note(`moving it to ${fullName(to)}`)
         const { standstillMs, wireBytes } = await this.#move(to, 'live', to === here ? there : here)
         beat = await this.#counts(to, beat)
-        const paused = standstillMs === null ? '' : `downtime ${humanSeconds(standstillMs)}, `
+        const paused = standstillMs === null ? '' : `downtime ${span(standstillMs)}, `
         const found = `a guest moved live to ${fullName(to)}, and kept running: ${paused}${humanBytes(wireBytes)} sent`
         this.found.push(ok(found))
       }

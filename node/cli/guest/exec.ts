@@ -1,8 +1,8 @@
 /** `godwit vm exec`: runs a command in a guest, through its QEMU agent. */
+import { humanBytes } from '../../../protocols/amounts.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { EXEC_INPUT_BYTES_MAX } from '../../../protocols/limits.ts'
 import { INTERRUPTED, SIGNALLED, usage } from '../failures.ts'
-import { humanBytes } from '../output/human.ts'
 import type { Session } from '../session.ts'
 import { askForTicket, lostPeer, visit } from './visit.ts'
 import type { GuestControl } from '../../../protocols/guest/stream.ts'

@@ -1,6 +1,6 @@
 /** Says why a site was chosen for a VM. */
+import { span } from '../../../protocols/amounts.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
-import { humanSeconds } from './human.ts'
 import type { Session } from '../session.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 
@@ -15,7 +15,7 @@ export function tellChoice(session: Session, choice: ChoiceView | undefined): vo
     const sum = named.flatMap(([name, points], index) =>
       index > 0 && Math.round(points) === 0 ? [] : [`${name} ${Math.round(points)}`],
     )
-    const link = seconds < 1 ? '' : `; its data fills the link for about ${humanSeconds(1_000 * seconds)}`
+    const link = seconds < 1 ? '' : `; its data fills the link for about ${span(1_000 * seconds)}`
     session.note(
       `${at === 0 ? 'chose' : '  not'} ${site}/${host}: ${many(Math.round(score), 'point')} (${sum.join(', ')})${link}`,
     )

@@ -5,6 +5,7 @@
  * Some last lines are the same for all commands, and need no row: those of a dry run and of a partial success
  * (../session.ts), of a job (../commands/job.ts), and of a queued command (../queue.ts).
  */
+import { humanBytes } from '../../../protocols/amounts.ts'
 import { shownWithSites } from '../../base/text.ts'
 import type { Begun } from '../../cluster/data-folder/offline.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
@@ -12,7 +13,6 @@ import type { Answer } from '../../rpc/operations.ts'
 import type { RecoveryResult } from '../../rpc/operations/lost-site.ts'
 import type { CopiesView, JobView, VmView } from '../../rpc/views.ts'
 import type { Ending, Sentence } from '../session.ts'
-import { humanBytes } from './human.ts'
 import { changesText } from './changes-text.ts'
 import { copiesText } from './copies-text.ts'
 

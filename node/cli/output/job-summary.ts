@@ -1,10 +1,11 @@
 /** Formats a job that is done. A pipe gets the text of earlier releases, and a terminal gets one for people. */
+import { humanBytes, span } from '../../../protocols/amounts.ts'
 import { clean } from '../../base/text.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 import { JOB_KINDS, type JobKind } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { withLocalTimes } from '../input/times.ts'
-import { humanBytes, humanKey, humanSeconds } from './human.ts'
+import { humanKey } from './human.ts'
 
 /** A key of a job's result, and its value. */
 type Field = readonly [key: string, text: string]
@@ -64,7 +65,7 @@ function inWords([key, text]: Field): Field {
 }
 
 const durationOf = ({ endedAt, startedAt }: JobView): string =>
-  humanSeconds(endedAt === null ? 0 : Math.max(0, Date.parse(endedAt) - Date.parse(startedAt)))
+  span(endedAt === null ? 0 : Math.max(0, Date.parse(endedAt) - Date.parse(startedAt)))
 
 function figuresOf(job: JobView): string[] {
   const figures: Field[] = []
@@ -75,7 +76,7 @@ function figuresOf(job: JobView): string[] {
       ['compressed', humanBytes(job.compressedBytes)],
       ['on the wire', humanBytes(job.wireBytes)],
     )
-  if (job.standstillMs !== null) figures.push(['downtime', humanSeconds(job.standstillMs)])
+  if (job.standstillMs !== null) figures.push(['downtime', span(job.standstillMs)])
   return figures.map(([key, text]) => lineOf([key, text.padStart(10)]))
 }
 

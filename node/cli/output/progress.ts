@@ -2,11 +2,12 @@
  * Prints the progress of a job to stderr: a line that is redrawn on a terminal, else up to one line a second (JSON with `-o jsonl`).
  * Byte counts never decrease, even if answers arrive out of order.
  */
+import { humanBytes, span } from '../../../protocols/amounts.ts'
 import { SCHEMA } from '../../endpoints/control/envelope.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { moveActivity, percentDone, shownOf, stageOf, STAGES } from '../../endpoints/status/page/job-steps.ts'
 import { clean, jsonText } from '../../base/text.ts'
-import { humanBytes, humanDuration, humanRange, humanSeconds } from './human.ts'
+import { humanDuration, humanRange } from './human.ts'
 import type { Io } from '../invocation.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 
@@ -75,7 +76,7 @@ function line(job: JobView, nowMs: number): string {
   if (bytesPerSecond > 0) parts.push(`${humanBytes(bytesPerSecond)}/s`)
   if (etaSeconds !== null && etaSeconds > 0) parts.push(`${humanDuration(etaSeconds * 1_000)} left`)
   if (typeof expected === 'number')
-    parts.push(`expected downtime ${humanRange(job.standstillRangeMs, expected, humanSeconds)}`)
+    parts.push(`expected downtime ${humanRange(job.standstillRangeMs, expected, span)}`)
   if (wireBytes > 0) parts.push(`${humanBytes(wireBytes)} on the wire`)
   if (sources > 0) parts.push(many(sources, 'source'))
   return clean(parts.join(', '))

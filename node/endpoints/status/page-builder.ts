@@ -27,7 +27,7 @@ function modules(file: string, done: Set<string>): string[] {
   const exported = [...text.matchAll(EXPORT)].map(([, name]) => name)
   const linked = text.replace(IMPORT, (_, names: string, from: string) => {
     const values = names.split(',').filter((name) => name.trim() !== '' && !/^\s*type /.test(name))
-    return `const {${values.join(',')}} = ${variableOf(from)}`
+    return `const {${values.join(',').replaceAll(' as ', ': ')}} = ${variableOf(from)}`
   })
   const script = `const ${variableOf(file)} = (() => {\n${scriptOf(linked)}\nreturn { ${exported.join(', ')} }\n})()`
   return [...imported, script]

@@ -8,7 +8,7 @@
  * Invariant: before a disk is made on an incomplete image, another peer has promised on disk to keep that image.
  */
 import type { Result } from '../../../migration/swarm/download-requests.ts'
-import { size } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/amounts.ts'
 import type { DiskState } from '../../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../../protocols/limits.ts'
@@ -146,5 +146,5 @@ function* whyNoRoom({ ports }: Host, vm: Vm, lacking: readonly Counted[]): Routi
   const spareBytes = Math.max(0, freeBytes - DISK_RESERVE_SHARE * totalBytes)
   const neededBytes = lacking.reduce((sum, each) => sum + each.dataBytes + FRAME_SHARE * each.missingBytes, 0)
   if (neededBytes <= spareBytes) return undefined
-  return `an early start needs ${size(neededBytes)} of free space, and its host has ${size(spareBytes)}`
+  return `an early start needs ${humanBytes(neededBytes)} of free space, and its host has ${humanBytes(spareBytes)}`
 }

@@ -1,23 +1,20 @@
 /** Formats times, sizes and rates for the status page. A non-breaking space keeps a number and its unit on one line. */
+import { byteUnitOf, figureOf, humanBytes, span as plainSpan } from '../../../../protocols/amounts.ts'
 
-const MINUTE = 60_000
-const HOUR = 60 * MINUTE
+const HOUR = 3_600_000
 const DAY = 24 * HOUR
 
 export const many = (count: number, one: string, more = `${one}s`): string =>
   `${count} ${count === 1 ? one : more}`
 export const measured = (count: number | string, unit: string): string => `${count}\u00a0${unit}`
 
-export function span(ms: number): string {
-  if (ms < 90_000) return measured(Math.max(1, Math.round(ms / 1_000)), 's')
-  if (ms < 90 * MINUTE) return measured(Math.round(ms / MINUTE), 'min')
-  if (ms < 2 * DAY) return measured(Math.round(ms / HOUR), 'h')
-  return measured(Math.round(ms / DAY), 'days')
-}
+const onOneLine = (amount: string): string => amount.replace(' ', '\u00a0')
 
-/** Formats a short duration, such as `0.2 s` or `9 s`. */
-export const short = (ms: number): string =>
-  ms < 1_000 ? measured((Math.max(100, ms) / 1_000).toFixed(1), 's') : span(ms)
+/** Formats a duration that may be less than a second, such as a downtime. */
+export const short = (ms: number): string => onOneLine(plainSpan(ms, 'rough'))
+
+/** Formats an age or an estimate, for which anything less than a second is shown as one second. */
+export const span = (ms: number): string => short(Math.max(1_000, ms))
 
 /** The time zone of all times. It is the local zone, unless the web console sets that of its commands. */
 export const zone: { timeZone?: string } = {}
@@ -40,24 +37,11 @@ export function when(date: string, nowMs: number): string {
   return agoMs < 6 * DAY ? `${day(date).slice(0, 3)} ${clock(date)}` : day(date).replace(/^\S+ /, '')
 }
 
-const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
-
-export function size(bytes: number): string {
-  let value = bytes
-  let unit = 0
-  for (; value >= 1_000 && unit < UNITS.length - 1; unit++) value /= 1_024
-  return measured(
-    unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1).replace(/\.0$/, ''),
-    UNITS[unit] ?? '',
-  )
-}
+export const size = (bytes: number): string => onOneLine(humanBytes(bytes))
 
 /** Formats a part of a total with one unit for both, such as `12.6 of 13.9 GiB`. */
-export function part(done: number, all: number): string {
-  const total = size(all)
-  const count = done / 1_024 ** UNITS.indexOf(total.split('\u00a0')[1] ?? 'B')
-  return `${count < 100 ? count.toFixed(1).replace(/\.0$/, '') : Math.round(count)} of ${total}`
-}
+export const part = (done: number, all: number): string =>
+  `${figureOf(done / byteUnitOf(all).bytes)} of ${size(all)}`
 
 /** Formats a rate that is given in bits per second. */
 export const rate = (bits: number): string =>

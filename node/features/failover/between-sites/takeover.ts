@@ -8,7 +8,7 @@
  *
  * Each VM is in its own row of this table, because one host of a site may fail while the others renew.
  */
-import { size } from '../../../../protocols/amounts.ts'
+import { humanBytes } from '../../../../protocols/amounts.ts'
 import { atHost, because, type Reason } from '../../../../protocols/causes.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
@@ -228,7 +228,7 @@ function isArmedAs({ agreement }: Context, armed: Armed): boolean {
 function whyDiskUnfit({ config, observation }: Context): Reason | undefined {
   const sample = observation.sample(config.identity.peer)?.sample
   if (hasLessFree(sample, SITE_ARM_FREE_BYTES))
-    return because('disk-full', `has less than ${size(SITE_ARM_FREE_BYTES)} free on its disk`)
+    return because('disk-full', `has less than ${humanBytes(SITE_ARM_FREE_BYTES)} free on its disk`)
   return sample?.writeFault && because('unwritable', CANNOT_WRITE)
 }
 

@@ -1,4 +1,5 @@
 /** Defines the problems of hosts: unreachable hosts, disks, hardware, hypervisors and networks. */
+import { humanBytes } from '../../../../protocols/amounts.ts'
 import { DEFAULT_POOL, describeLacks } from '../../../../protocols/pools.ts'
 import { listed } from '../../../base/text.ts'
 import { DISK_ALARMS } from '../../../observation/history/disk-trend.ts'
@@ -76,11 +77,6 @@ const draining = ({ peers }: Known): PeerView[] =>
 const runningOn = (peer: PeerView, { vms }: Known): VmView[] =>
   vms.filter((vm) => vm.hostId === peer.id && vm.wanted === 'running' && !isOut(peer))
 
-const gib = (bytes: number): string =>
-  bytes < 1024 ** 3
-    ? `${Math.floor(bytes / 1024 ** 2)} MiB`
-    : `${(bytes / 1024 ** 3).toFixed(bytes < 10 * 1024 ** 3 ? 1 : 0)} GiB`
-
 function fullness({ diskFreeBytes }: PeerView): string {
   const free = diskFreeBytes ?? Infinity
   return free < DISK_ALARMS.fullBytes
@@ -95,9 +91,9 @@ function roomOf(
   { diskBytes, diskFreeBytes, diskGrowthBytes, name, site }: PeerView,
   isNamed: boolean,
 ): string {
-  const free = `${gib(diskFreeBytes ?? 0)}${diskBytes === null ? '' : ` of ${gib(diskBytes)}`} are free`
+  const free = `${humanBytes(diskFreeBytes ?? 0)}${diskBytes === null ? '' : ` of ${humanBytes(diskBytes)}`} are free`
   const growth = diskGrowthBytes ?? 0
-  return `${free}${isNamed ? ` on ${site}/${name}` : ''}${growth > 0 ? `, and ${gib(growth)} less each day` : ''}`
+  return `${free}${isNamed ? ` on ${site}/${name}` : ''}${growth > 0 ? `, and ${humanBytes(growth)} less each day` : ''}`
 }
 
 const disk = (level: Level): Row<PeerView> => ({

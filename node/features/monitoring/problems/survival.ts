@@ -2,6 +2,7 @@
  * Works out which failures this peer's site survives, and what the operator should add. The functions are pure. `godwit
  * status` and the status page show the same lines.
  */
+import { humanBytes } from '../../../../protocols/amounts.ts'
 import { majorityOf, type SitePeer } from '../../../cluster/agreement/site-majority.ts'
 import { listed } from '../../../base/text.ts'
 import type { SurvivalView, VmView } from '../../../rpc/views.ts'
@@ -152,8 +153,6 @@ function roomLines(losses: readonly Loss[]): string[] {
   const short = hosts.filter(({ fits }) => !fits).sort((a, b) => b.missing.memoryMiB - a.missing.memoryMiB)
   if (short[0] === undefined)
     return hosts.length === 0 ? [] : ['Room: the VMs of any one host fit on the others.']
-  const size = (mib: number): string =>
-    mib < 1024 ? `${Math.ceil(mib)} MiB` : `${Number((mib / 1024).toFixed(1))} GiB`
   const named = (some: typeof hosts): string => listed(some.map(({ peer }) => peer)).replace(' and ', ' or ')
   const more = short.slice(LOSS_LINES_MAX)
   const fitting = hosts.filter(({ fits }) => fits)
@@ -162,7 +161,7 @@ function roomLines(losses: readonly Loss[]): string[] {
       .slice(0, LOSS_LINES_MAX)
       .map(
         ({ missing: { cpus, diskBytes, memoryMiB }, peer, stranded, why }) =>
-          `Room without ${peer}: no host for ${listed(stranded)} (${why ?? `${size(memoryMiB)} of memory, ${cpus} vCPU${cpus === 1 ? '' : 's'}, ${size(diskBytes / 1024 ** 2)} of disk`}).`,
+          `Room without ${peer}: no host for ${listed(stranded)} (${why ?? `${humanBytes(memoryMiB * 1024 ** 2)} of memory, ${cpus} vCPU${cpus === 1 ? '' : 's'}, ${humanBytes(diskBytes)} of disk`}).`,
       ),
     ...(more.length > 0 ? [`Room without ${named(more)}: too little as well.`] : []),
     ...(fitting.length > 0 ? [`Room without ${named(fitting)}: all VMs fit.`] : []),

@@ -191,7 +191,7 @@ const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, 
   [
     'disk',
     'warning',
-    /10\.0 GiB of 100/,
+    /10 GiB of 100/,
     { disk: { totalBytes: 100 * GIB, freeBytes: 10 * GIB, isMemory: false } },
   ],
   [

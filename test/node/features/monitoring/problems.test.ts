@@ -103,9 +103,9 @@ test('a reason gets a capital, unless it begins with a name', (t) => {
 test('a disk is full when nothing is free, and a small one is shown in MiB', (t) => {
   const MIB = 1024 ** 2
   for (const [freeMiB, allMiB, title, text] of [
-    [0, 40, /is full$/, /^0 MiB of 40 MiB are free/],
+    [0, 40, /is full$/, /^0 B of 40 MiB are free/],
     [30, 40, /is nearly full$/, /^30 MiB of 40 MiB are free/],
-    [0, 102_400, /is full$/, /^0 MiB of 100 GiB are free/],
+    [0, 102_400, /is full$/, /^0 B of 100 GiB are free/],
   ] as const) {
     const problem = first(peer({ diskBytes: allMiB * MIB, diskFreeBytes: freeMiB * MIB }))
     t.regex(problem?.title ?? '', title)
