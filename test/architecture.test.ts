@@ -80,6 +80,8 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['webtorrent', /^(migration\/webtorrent|test\/bench)\//],
   ['aws4', /^storage\/backup\/bucket-client\.ts$/],
   ['sax', /^node\/vm\/imports\/xml\.ts$/],
+  ['@exodus/bytes', /^node\/base\/decode-text\.ts$/],
+  ['papaparse', /^node\/base\/separated-table\.ts$/],
   ['socks', /^protocols\/web\//],
   ['@opentelemetry/', /^node\/observation\/traces\/collector\.ts$/],
   ['nodemailer', /^node\/observation\/alerts\/mail\.ts$/],

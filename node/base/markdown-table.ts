@@ -1,6 +1,5 @@
 /** Reads tables that are drawn with bars: those of Markdown, and what psql, mysql and Org print. */
-
-export type Cell = { readonly text: string; readonly line: number; readonly column: number }
+import type { Cell } from './separated-table.ts'
 
 /**
  * Returns the cells of the first table in a text, and ignores the text around it. Returns undefined if no line of
@@ -27,16 +26,8 @@ const isRule = (line: string): boolean =>
 
 function cellsOf(line: string, number: number): Cell[] {
   // The bar at the start of a row is optional, and a quotation has `>` before it.
-  const start = /^[\s>]*\|/.exec(line)?.[0].length ?? 0
-  let column = start + 1
-  return line
-    .slice(start)
-    .split(/(?<!\\)\|/)
-    .map((written) => {
-      const cell = { text: plain(written.trim()), line: number, column }
-      column += written.length + 1
-      return cell
-    })
+  const cells = line.replace(/^[\s>]*\|/, '').split(/(?<!\\)\|/)
+  return cells.map((written, at) => ({ text: plain(written.trim()), line: number, column: at + 1 }))
 }
 
 /** Strips emphasis, code marks, link addresses and escapes from a cell's text. */

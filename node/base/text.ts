@@ -1,6 +1,6 @@
 /**
- * Decodes text files, and removes control characters from text that comes from guests, other peers and file names: a terminal would obey
- * them.
+ * Prepares text for display. It removes control characters from text that comes from guests, other peers and file names, because a
+ * terminal would obey them.
  */
 import { stripVTControlCharacters } from 'node:util'
 
@@ -22,39 +22,6 @@ export const escapeControls = (quoted: string): string =>
  */
 export const jsonText = (value: unknown, indent?: number): string =>
   escapeControls(JSON.stringify(value, null, indent))
-
-/** The position of the first byte that is not valid text. */
-export type NotText = { readonly line: number; readonly column: number; readonly why: string }
-
-/** Decodes UTF-8, and UTF-16 with a byte order mark, as Windows writes it. The mark is removed. */
-export function decodeText(bytes: Uint8Array): string | NotText {
-  const encoding =
-    ENCODINGS.find(([first, second]) => bytes[0] === first && bytes[1] === second)?.[2] ?? 'utf-8'
-  const decode = (end: number, stream: boolean): string | undefined => {
-    try {
-      return new TextDecoder(encoding, { fatal: true }).decode(bytes.subarray(0, end), { stream })
-    } catch {
-      return undefined
-    }
-  }
-  const text = decode(bytes.length, false)
-  if (text !== undefined) return text
-  let good = 0
-  let bad = bytes.length + 1
-  while (bad - good > 1) {
-    const middle = (good + bad) >>> 1
-    if (decode(middle, true) === undefined) bad = middle
-    else good = middle
-  }
-  const before = (decode(good, true) ?? '').split('\n')
-  const column = (before.at(-1) ?? '').length + 1
-  return { line: before.length, column, why: `not ${encoding.toUpperCase()} text: save it as UTF-8` }
-}
-
-const ENCODINGS = [
-  [0xff, 0xfe, 'utf-16le'],
-  [0xfe, 0xff, 'utf-16be'],
-] as const
 
 /** Prepares an item of an answer for display: a peer whose name exists at several sites is shown with its site. */
 export const shownWithSites = <T extends object>(item: T): T => ({

@@ -6,7 +6,7 @@ import { z } from 'zod'
 import { SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
 import { parseYaml } from '../base/config/yaml.ts'
-import { decodeText } from '../base/text.ts'
+import { decodeText } from '../base/decode-text.ts'
 import { cloudConfigFault } from './cloud-config.ts'
 import { foreignFile } from './foreign-files.ts'
 import { isYamlMap } from './meta-data.ts'
@@ -48,7 +48,7 @@ export function parseSpec(text: string | Uint8Array, file: string, copy?: string
   const fault = (why: string): Outcome<never> =>
     failed({ code: 'SPEC_INVALID', file, line: 1, column: 1, key: 'document', why })
   const decoded = typeof text === 'string' ? text : decodeText(text.subarray(0, bytesMax))
-  const foreign = typeof decoded === 'string' ? foreignFile(decoded) : undefined
+  const foreign = foreignFile(decoded)
   if (foreign !== undefined) return fault(foreign)
   const parsed = parseYaml({
     code: 'SPEC_INVALID',
@@ -59,7 +59,7 @@ export function parseSpec(text: string | Uint8Array, file: string, copy?: string
     aliases: SPEC_ALIASES,
     within: (value) => openShown(value, copy),
   })
-  if (!parsed.ok) return typeof decoded === 'string' ? withNoBreakSpace(parsed, decoded) : parsed
+  if (!parsed.ok) return withNoBreakSpace(parsed, decoded)
   // Defaults and escapes make the stored JSON longer than the file, and a log entry holds no more than `bytesMax`.
   const bytes = Buffer.byteLength(JSON.stringify(parsed.value))
   return bytes <= bytesMax ? parsed : fault(`${bytes} bytes as JSON with all defaults, over ${bytesMax}`)

@@ -1,5 +1,5 @@
 /** The types with which the parsers of mesh.yaml report errors with their location, and the assumptions that they made. */
-import type { Cell, Row } from '../../node/base/typed-table.ts'
+import type { Cell, Row } from '../../node/base/separated-table.ts'
 
 /** The path of a value in mesh.yaml. */
 export type Path = readonly (string | number)[]

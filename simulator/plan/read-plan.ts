@@ -1,9 +1,9 @@
 /** Reads mesh.yaml and the tables that it names. A mistake is returned with its file, line and column. */
 import { basename, dirname, extname, resolve } from 'node:path'
 import { z } from 'zod'
+import { decodeText, firstUndecoded, NOT_UTF8 } from '../../node/base/decode-text.ts'
 import { readBytes } from '../../node/cli/input/text-input.ts'
 import { parseYaml } from '../../node/base/config/yaml.ts'
-import { decodeText } from '../../node/base/text.ts'
 import { describeFailure, type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { buildPlan } from './build-plan.ts'
@@ -36,11 +36,10 @@ const FAULT = new Error('the plan has a fault')
  */
 export function readPlan(path: string, cwd: string): Outcome<ReadPlan> {
   const files: { name: string; text: string }[] = []
-  const read = (file: string): string | Uint8Array => {
+  const read = (file: string): Uint8Array => {
     const bytes = readBytes({ cwd }, file)
-    const text = decodeText(bytes)
-    files.push({ name: basename(file), text: typeof text === 'string' ? text : '' })
-    return typeof text === 'string' ? text : bytes
+    files.push({ name: basename(file), text: decodeText(bytes) })
+    return bytes
   }
   try {
     return parsePlan(read(path), path, (file) => read(resolve(cwd, dirname(path), file)), files)
@@ -121,7 +120,11 @@ const tablesIn = ({ links, sites = [] }: MeshFile): [path: Path, csv: string][] 
 
 function tableFrom(csv: string, path: Path, read: (file: string) => string | Uint8Array): Table | Failure {
   // A value of several lines is an inline table, not a file name.
-  if (csv.includes('\n')) return { path, file: path.join(' '), isInline: true, rows: parseTable(csv) }
+  if (csv.includes('\n')) {
+    const rows = parseTable(csv)
+    if ('why' in rows) return { code: 'USAGE', why: `line ${rows.line} of the table: ${rows.why}` }
+    return { path, file: path.join(' '), isInline: true, rows }
+  }
   let content: string | Uint8Array
   try {
     content = read(csv)
@@ -136,6 +139,8 @@ function tableFrom(csv: string, path: Path, read: (file: string) => string | Uin
     return { code: 'CONFIG_INVALID', file: csv, line: 1, column: 1, key: 'table', why }
   }
   const text = typeof content === 'string' ? content : decodeText(content)
-  if (typeof text !== 'string') return { code: 'CONFIG_INVALID', file: csv, key: 'table', ...text }
-  return { path, file: csv, isInline: false, rows: parseTable(text) }
+  const undecoded = firstUndecoded(text)
+  const rows = undecoded === undefined ? parseTable(text) : { ...undecoded, why: NOT_UTF8 }
+  if ('why' in rows) return { code: 'CONFIG_INVALID', file: csv, key: 'table', ...rows }
+  return { path, file: csv, isInline: false, rows }
 }

@@ -4,7 +4,7 @@
  */
 import type { Table, Telling } from './faults.ts'
 import { isEmpty, titleOf } from './site-table.ts'
-import type { Cell, Row } from '../../node/base/typed-table.ts'
+import type { Cell, Row } from '../../node/base/separated-table.ts'
 import { parseRoundTrip, parseShare } from './units.ts'
 
 export type MeasuredPair = {

@@ -1,7 +1,7 @@
 /** Tables of sites: a spreadsheet with a row for each, and columns named like the keys of `sites`, or as people call them. */
 import { several, type Table, type Telling } from './faults.ts'
 import { COUNT_MAX, type SiteValues } from './mesh-file.ts'
-import type { Cell } from '../../node/base/typed-table.ts'
+import type { Cell } from '../../node/base/separated-table.ts'
 import { parseMbit, parseMiB, parseRates, parseRoundTrip, parseShare, type Quantity } from './units.ts'
 
 type Key = 'name' | keyof SiteValues

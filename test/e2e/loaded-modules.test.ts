@@ -13,6 +13,7 @@ type Uses = Readonly<Record<string, string>>
 
 const VM_LIST: Uses = {
   commander: 'parses the command line',
+  '@exodus/bytes': 'decodes the files that commands take, and the configuration',
   'node/{main.ts,base,base/config,endpoints/control}': 'finds the peer, and asks it',
   'node/cli{,/columns,/commands,/completion,/input,/output,/waits}': 'the table of all commands',
   'node/{vm,endpoints/status/page,base/events/plain-text.ts,rpc/budget-text.ts,drivers/network/rule-text.ts}':

@@ -17,7 +17,8 @@ import {
 import { z } from 'zod'
 import type { Failure } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { decodeText, lowerFirst } from '../text.ts'
+import { decodeText, firstUndecoded, NOT_UTF8 } from '../decode-text.ts'
+import { lowerFirst } from '../text.ts'
 import { faultIn, parseBounded } from './yaml-bounds.ts'
 import { PLAIN_ISSUES, mustBe } from './plain-issues.ts'
 
@@ -99,7 +100,8 @@ export function readYaml(parse: Source, documentsMax: number): Outcome<YamlDocum
     return failed({ code, file, line: 1, column: 1, key: ROOT, why: `${bytes} bytes, over ${bytesMax}` })
   }
   const decoded = typeof parse.text === 'string' ? parse.text : decodeText(parse.text)
-  if (typeof decoded !== 'string') return failed({ code, file, key: ROOT, ...decoded })
+  const undecoded = typeof parse.text === 'string' ? undefined : firstUndecoded(decoded)
+  if (undecoded !== undefined) return failed({ code, file, key: ROOT, ...undecoded, why: NOT_UTF8 })
   // A lone CR is converted to LF, because it ends a line in YAML but not in this parser.
   const text = decoded.replaceAll(/\r(?!\n)/g, '\n')
   const lines = new LineCounter()

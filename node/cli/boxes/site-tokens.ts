@@ -8,7 +8,8 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { findToken } from '../../../protocols/join/pasted-token.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { writeWhole } from '../../../storage/files/system/durable.ts'
-import { decodeText, listed } from '../../base/text.ts'
+import { decodeText } from '../../base/decode-text.ts'
+import { listed } from '../../base/text.ts'
 import type { PeerView, TokenView } from '../../rpc/views.ts'
 import { readSiteTable } from '../../features/fleets/rules/site-table.ts'
 import { isName } from '../commands/credentials.ts'
@@ -80,8 +81,7 @@ function standingOf({ io }: Session, { id, peers, tokens }: Mesh, { file, host, 
     peers.some((peer) => peer.site === site && peer.name === (name ?? peer.name))
   if (isThere(host)) return 'joined'
   if (!existsSync(resolve(io.cwd, file))) return 'missing'
-  const text = decodeText(readBytes(io, file))
-  const found = findToken(typeof text === 'string' ? text : '')
+  const found = findToken(decodeText(readBytes(io, file)))
   if (!found.ok) return 'damaged'
   const token = found.value
   if (token.mesh !== id) return 'of another mesh'

@@ -6,7 +6,7 @@ import { resolve } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { keyInLine, type Purpose, signedBytes, fingerprintOf } from '../../../protocols/signatures.ts'
 import { fileFailure } from '../../../storage/files/system/durable.ts'
-import { decodeText } from '../../base/text.ts'
+import { decodeText } from '../../base/decode-text.ts'
 import { usage } from '../failures.ts'
 import type { Io, Values } from '../invocation.ts'
 import { readBytes } from '../input/text-input.ts'
@@ -52,10 +52,10 @@ export function keyInFile(io: Typed['io'], file: string): KeyFile {
   if (file.includes('PRIVATE KEY'))
     usage('--sign-with, GODWIT_SIGN_WITH and --key take the name of a file, not the key')
   const text = decodeText(readBytes(io, file))
-  const found = typeof text === 'string' ? keyIn(withPlainLines(text)) : undefined
+  const found = keyIn(withPlainLines(text))
   if (found !== undefined) return { ...found, file }
   // A new key is no help to somebody whose key file is empty or has lost its end.
-  if (typeof text === 'string' && /^\s*$|-BEGIN (OPENSSH )?PRIVATE KEY-(?![^]*-END )/.test(text))
+  if (/^\s*$|-BEGIN (OPENSSH )?PRIVATE KEY-(?![^]*-END )/.test(text))
     usage(`${file} is empty or cut off`, 'another copy of the key')
   return usage(
     `${file} is damaged, or not an Ed25519 key`,

@@ -1,7 +1,7 @@
 /** The interface through which `vm import` reads a VM of another program, with helpers for its implementations. */
 import { lstat, open, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
-import { decodeText } from '../../base/text.ts'
+import { decodeText } from '../../base/decode-text.ts'
 import { type ForeignVm, MIB, refuse } from '../../vm/imports/foreign-vm.ts'
 
 /** Maps the file names in a ForeignVm to local paths. */
@@ -20,9 +20,8 @@ export const TEXT_BYTES_MAX = 8 * MIB
 
 export function textIn(bytes: Buffer): string {
   if (bytes.length > TEXT_BYTES_MAX) refuse(`its description has more than ${TEXT_BYTES_MAX / MIB} MiB`)
-  const text = decodeText(bytes)
-  // Latin-1 is a safe fallback, because only names and remarks have non-ASCII characters.
-  return typeof text === 'string' ? text : bytes.toString('latin1')
+  // A remark in another encoding does no harm. `specFor` refuses a value that did not decode.
+  return decodeText(bytes)
 }
 
 export async function startOf(path: string, bytes: number): Promise<Buffer> {

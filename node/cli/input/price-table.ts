@@ -1,6 +1,7 @@
 /** Reads a table of hourly prices as spreadsheets save it: a row for each hour of a day or of a week. */
 import { wallTimeIn } from '../../base/config/wall-time.ts'
-import { parseTable, type Row } from '../../base/typed-table.ts'
+import type { Row } from '../../base/separated-table.ts'
+import { parseTable } from '../../base/typed-table.ts'
 import { usage } from '../failures.ts'
 import { placesOf } from './price-times.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
@@ -17,6 +18,7 @@ const HOUR = /^(\d{1,2})(?:\.0+|\s*[-–]\s*\d{1,2})?$|(?:^|[\sT])(\d{1,2}):00(?
  */
 export function hourlyPrices(text: string, file: string, zone?: string): number[] {
   const table = parseTable(text)
+  if ('why' in table) return usage(`${file}:${table.line}:${table.column}: ${table.why}`)
   const isData = (row: Row): boolean => row.some((cell) => NUMBER.test(bare(cell.text)))
   let rows = table.slice(Math.max(0, table.findIndex(isData)), table.findLastIndex(isData) + 1)
   // In a table with one column, the parser takes a decimal comma for a separator, so the two cells are joined again.

@@ -2,7 +2,7 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import { decodeText } from '../../base/text.ts'
+import { decodeText, firstUndecoded, NOT_UTF8 } from '../../base/decode-text.ts'
 import type { Io } from '../invocation.ts'
 import { usage } from '../failures.ts'
 
@@ -73,8 +73,8 @@ function readPart(handle: number, bytes: Buffer, offset: number, isPipe: boolean
  */
 export function textOf(bytes: Uint8Array, file: string): string {
   const text = decodeText(bytes)
-  if (typeof text === 'string') return text
-  return usage(`${file}:${text.line}:${text.column}: ${text.why}`)
+  const at = firstUndecoded(text)
+  return at === undefined ? text : usage(`${file}:${at.line}:${at.column}: ${NOT_UTF8}`)
 }
 
 export const readText = (io: Pick<Io, 'cwd'>, file: string): string => textOf(readBytes(io, file), file)

@@ -9,6 +9,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
 import type { ImageFormat } from '../../../storage/images/image-reader.ts'
 import { checkValue } from '../../base/config/yaml.ts'
+import { NOT_UTF8, UNDECODED } from '../../base/decode-text.ts'
 import type { BUSES, CARD_MODELS } from '../spec-options.ts'
 import { newSpec } from '../spec-checks.ts'
 import type { NewSpec } from '../spec.ts'
@@ -145,6 +146,11 @@ export type Translated = {
 }
 
 export function specFor(vm: ForeignVm, { keys, links, takenImages }: Choices): Translated {
+  if (keys['name'] === undefined && vm.name.includes(UNDECODED))
+    refuse(`its name is ${NOT_UTF8}, or type a name after the file`)
+  const undecoded = [...vm.disks, ...Object.values(vm.state)].find(({ file }) => file?.includes(UNDECODED))
+  if (undecoded !== undefined) refuse(`${undecoded.key} is ${NOT_UTF8}`)
+  if (JSON.stringify([vm.keys, vm.cards]).includes(UNDECODED)) refuse(`one of its settings is ${NOT_UTF8}`)
   const name = (keys['name'] as string | undefined) ?? nameFor(vm.name)
   if (name === '') refuse('it has no name that a VM can have: type one after the file')
   if (vm.disks.length === 0) refuse('it has no disk')

@@ -112,7 +112,7 @@ test('user data is what its file says, or refused', async (t) => {
     t.like(peer.peer.asked.at(-1), { params: { spec: { cloudInit: { userData: text } } } })
   }
   const refused: [bytes: Uint8Array, said: string][] = [
-    [Buffer.from(text, 'latin1'), `${file}:2:13: not UTF-8 text: save it as UTF-8`],
+    [Buffer.from(text, 'latin1'), `${file}:2:13: not UTF-8 text: save the file as UTF-8`],
     [gzipSync(Buffer.alloc(1 << 20)), `${file}: damaged gzip, or more than 32768 bytes once unpacked`],
     [Buffer.alloc((1 << 20) + 1), `${file}: longer than 1048576 bytes`],
   ]

@@ -99,6 +99,10 @@ test('a table of prices is read as spreadsheets save it, or refused', (t) => {
     read('', (each, hour) => `${hour % 12 || 12}:00 ${hour < 12 ? 'AM' : 'PM'}\t${each}`),
     DAY,
   )
+  t.deepEqual(
+    read('Tag;Stunde;Preis', (each, hour) => `01.07.2026;${hour}:00;${comma(each)}`),
+    DAY,
+  )
   t.deepEqual(read('price', String), DAY)
   t.throws(() => read('0,1', (each, hour) => `${hour},${each}`), { message: /25 rows/ })
   t.throws(() => read('', (each, hour) => `${hour},${each},300`), { message: /one column/ })

@@ -73,19 +73,21 @@ test('numbers of a spreadsheet: thousands, other digits, and a row of totals', (
   const rates = (table: string): number[] =>
     planOf('sites: t.csv', { 't.csv': table }).sites.map(({ downMbit }) => downMbit)
   t.deepEqual(rates('Site;Down Mbit/s\nHQ;1.000\nKiel;2,5\nTotal;1.002,5\n'), [1_000, 2.5])
-  t.deepEqual(rates('Site,Down Mbit/s\nHQ,"1,000"\nKiel,2.5\n'), [1_000, 2.5])
+  t.deepEqual(rates('Site;Down Mbit/s\nHQ;2,125\nKiel;2,5\n'), [2.125, 2.5])
   t.deepEqual(rates('Site;Down Mbit/s\nHQ;1\u00a0000\nKiel;２０\nUlm;1.6E+01\n'), [1_000, 20, 16])
   t.regex(refusalOf('sites: t.csv', { 't.csv': 'Site;Down\nHQ;1,000\n' }), /may be a decimal or a thousand/)
 })
 
-test('a mistake in a table has its own line and column', (t) => {
+test('a mistake in a table has its own line and cell', (t) => {
   const refusal = (table: string, key = 'links'): string => refusalOf(`${key}: t.csv`, { 't.csv': table })
-  t.regex(refusal('from,to,ms\nhq,kiel,soon\n'), /^t\.csv:2:9: soon: soon must be a round trip/)
+  t.regex(refusal('from,to,ms\nhq,kiel,soon\n'), /^t\.csv:2:3: soon: soon must be a round trip/)
   t.regex(
     refusal('hello\nworld\n'),
     /^t\.csv:1:1: .*must be a list with the titles from, to and ms, or a matrix/,
   )
-  t.regex(refusal('name,up\nhq,10\n\nkiel,fast\n', 'sites'), /^t\.csv:4:6: fast: up: fast must be a rate/)
+  t.regex(refusal('name,up\nhq,10\n\nkiel,fast\n', 'sites'), /^t\.csv:4:2: fast: up: fast must be a rate/)
+  t.regex(refusal('name,note,up\nhq,"two\nlines",10\nkiel,,fast\n', 'sites'), /^t\.csv:4:3: fast/)
+  t.regex(refusal('from,to,ms\nhq,"kiel,24\nhq,ulm,31\n'), /^t\.csv:2:2: table: this quote is never closed/)
   t.regex(refusal('name,loss\nhq,0.5\n', 'sites'), /0\.5 must be a share in percent/)
   t.regex(refusal('town,up\nhq,10\n', 'sites'), /the first row must have titles: name, area/)
 })

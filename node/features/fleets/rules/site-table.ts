@@ -1,15 +1,8 @@
 /** Reads a fleet's table of sites, as spreadsheets save it. A cell is text: `007` and `1e3` stay as they are. */
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
-import { decodeText } from '../../../base/text.ts'
-import {
-  type Cell,
-  isFilled,
-  NO_DATA,
-  type Row,
-  SEPARATORS,
-  split,
-  TOTALS,
-} from '../../../base/typed-table.ts'
+import { decodeText, NOT_UTF8, UNDECODED } from '../../../base/decode-text.ts'
+import { type Cell, type Row, separatorOf, split } from '../../../base/separated-table.ts'
+import { isFilled, NO_DATA, TOTALS } from '../../../base/typed-table.ts'
 import { columnKey } from './template.ts'
 
 /** The cells of one row, keyed by the `columnKey` of their header. */
@@ -17,8 +10,6 @@ export type TableRow = ReadonlyMap<string, Cell>
 
 /** The accepted headers of the column with the site names, in order of preference. */
 const NAME_COLUMNS = ['name', 'site', 'sitename']
-/** The number of rows that are searched for the header, because a title and remarks may stand above it. */
-const HEADER_ROW_MAX = 50
 
 /**
  * Parses a table of sites into rows.
@@ -31,31 +22,18 @@ export function readSiteTable(
 ): Outcome<TableRow[]> {
   const fault = ({ column, line }: Omit<Cell, 'text'>, key: string, why: string): Outcome<never> =>
     failed({ code: 'SPEC_INVALID', file, line, column, key, why })
-  const decoded = decodeText(bytes)
   // Excel saves in the local Windows code page, which the file does not name. Such a file is read as UTF-8, and only
   // damaged cells in used columns are refused.
-  const text = `${typeof decoded === 'string' ? decoded : new TextDecoder().decode(bytes)}\n`.replaceAll(
-    /\r\n?/g,
-    '\n',
-  )
-  const widthOf = (separator: string): number =>
-    split(text, separator, HEADER_ROW_MAX).find(isHeader)?.length ?? 0
-  const all = split(
-    text,
-    SEPARATORS.reduce((best, each) => (widthOf(each) > widthOf(best) ? each : best)),
-  )
+  const text = decodeText(bytes).replaceAll(/\r\n?/g, '\n')
+  const top = { line: 1, column: 1 }
+  if (text.includes('\0')) return fault(top, 'header', 'is not text: save it as CSV UTF-8')
+  // The header decides the separator, because a title and remarks may stand above it.
+  const separator = separatorOf(text, (rows) => rows.find(isHeader)?.length ?? 0)
+  const { rows: all, fault: unsplit } = split(text, separator ?? '\t')
+  if (unsplit !== undefined) return fault(unsplit, 'row', unsplit.why)
   const start = all.findIndex(isHeader)
   const header = all[start]
-  if (header === undefined || text.includes('\0'))
-    return fault(
-      { line: 1, column: 1 },
-      'header',
-      text.includes('\0')
-        ? 'is not text: save it as CSV UTF-8'
-        : 'needs the column name, with the names of sites',
-    )
-  const last = all.at(-1)?.at(-1)
-  if (last !== undefined && last.text !== '') return fault(last, 'row', 'this quote is never closed')
+  if (header === undefined) return fault(top, 'header', 'needs the column name, with the names of sites')
   const keys = header.map((cell) => columnKey(cell.text))
   const nameAt = NAME_COLUMNS.map((key) => keys.indexOf(key)).find((at) => at >= 0) ?? 0
   const columns = [...keys.entries(), [nameAt, 'name'] as const].filter(
@@ -80,7 +58,9 @@ export function readSiteTable(
         'row',
         `has more cells than the header's ${header.length}: a cell with the separator needs quotes`,
       )
-    const cells = new Map(columns.map(([at, key]) => [key, row[at] ?? { ...(row.at(-1) as Cell), text: '' }]))
+    const cells = new Map(
+      columns.map(([at, key]) => [key, row[at] ?? { ...(row.at(-1) as Cell), text: '', column: at + 1 }]),
+    )
     for (const [key, cell] of cells) {
       const why = DAMAGED.find(([mark]) => mark.test(cell.text))?.[1]
       if (why !== undefined) return fault(cell, key, why)
@@ -108,7 +88,7 @@ const FORMULA_ERROR =
   /^(#[¡¿]?[\p{Lu}\p{Lo}][\p{Lu}\p{Lo}\d/._ ]*[!?]|#\p{Lu}[/.]\p{Lu}\.?|#(NV|I\/T|HIÁNYZIK|SAKNAS|PUUTTUU|YOK|NEDOSTUPNÝ|NENÍ_K_DISPOZICI|GETTING_DATA)|(Err|Fehler|Erreur) ?:5\d\d|#{5,})$/u
 
 const DAMAGED: readonly (readonly [mark: RegExp, why: string])[] = [
-  [/\uFFFD/, 'is not UTF-8 text: save the table as CSV UTF-8'],
+  [new RegExp(UNDECODED), `is ${NOT_UTF8}`],
   [FORMULA_ERROR, 'is the error of a formula'],
   [/^\d[.,]\d+E\+\d\d$/, 'the spreadsheet has rounded this number: format the column as text'],
 ]

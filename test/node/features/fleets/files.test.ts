@@ -172,8 +172,8 @@ const shops = (rows: string): void => write('shops/shops.csv', `Name;Ring;Memory
 test.serial('a bad cell is named by its line and column', async (t) => {
   write('shops/till.yaml', TILL)
   for (const [rows, expected] of [
-    ['aa;pilot\nbb;;lots', /shops.csv:3:5: memory: "lots": a size .*\(vm.memory in shops\/till.yaml:5\)/],
-    ['aa;pilot;;Berlin', /shops.csv:2:11: timezone: "Berlin": must be a time zone/],
+    ['aa;pilot\nbb;;lots', /shops.csv:3:3: memory: "lots": a size .*\(vm.memory in shops\/till.yaml:5\)/],
+    ['aa;pilot;;Berlin', /shops.csv:2:4: timezone: "Berlin": must be a time zone/],
     ['aa;pilot\nAA', /shops.csv:3:1: name: aa is listed twice/],
     ['aa;pilot\nbv', /shops.csv:3:1: name: .*did you mean bb/],
     ['aa;pilto', /till.yaml:7:19: update.waves\[0\]: no site has/],

@@ -128,6 +128,7 @@ test('a table is read as spreadsheets save it', (t) => {
   for (const read of [
     table('\uFEFFName,Till No.\r\naa,007\r\nbb,"1,50"\r\n,\r\n'),
     table('sep=;\nShops, north\n\n;SITE;till_no;Town\n;aa;="007";Köln\n;bb;1,50', 'latin1'),
+    table('# "till", "no" and more\nname, "tillno"\naa, "007" \nbb, "1,50"'),
     table('\uFEFFname\ttillno\raa\t007\r# closed\rbb\t1,50', 'utf16le'),
   ])
     t.deepEqual(read, [
@@ -138,10 +139,11 @@ test('a table is read as spreadsheets save it', (t) => {
 
 test('a table that may have lost data is refused', (t) => {
   for (const [text, message] of [
-    ['name,note\naa,"open\nbb,x', /2:4: row: this quote/],
-    ['name,tillno\naa,1,50', /2:6: row: has more cells/],
-    ['name,tillno,Till No\naa,1,2', /1:13: tillno: another column/],
-    ['name,tillno\naa,Köln', /2:4: tillno: is not UTF-8/],
+    ['name,note\naa,"open\nbb,x', /2:2: row: this quote/],
+    ['name,note\naa,"open\nbb,"x"\ncc,y', /2:2: row: this quote/],
+    ['name,tillno\naa,1,50', /2:3: row: has more cells/],
+    ['name,tillno,Till No\naa,1,2', /1:3: tillno: another column/],
+    ['name,tillno\naa,Köln', /2:2: tillno: is not UTF-8/],
     ['name,tillno\naa,4.00638E+12', /rounded/],
     ['aa,1', /needs the column name/],
   ] as const)
