@@ -28,6 +28,7 @@ const VM_LIST: Uses = {
     'commands that name files',
   '{node/cluster/peers/restart*,protocols/roles/{spread,targets}}.ts': 'the row of peer restart',
   'node/reconcile/stop-order.ts': 'the row of vm failover',
+  'node/features/failover/lost-site/hopeless-vms.ts': 'the row of site recover',
   '{migration/move/not-begun,node/rpc/{job-kinds,skipped-parts}}.ts': 'commands that wait for a job',
 }
 
