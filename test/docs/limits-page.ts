@@ -14,7 +14,7 @@ const SECTIONS: Readonly<Record<string, readonly Row[]>> = {
     ['peers', count(limits.PEERS_MAX)],
     ['peers of a site', count(limits.SITE_PEERS_MAX)],
     ['VMs of a site', count(limits.SITE_VMS_MAX)],
-    ['VMs of a site that its digest names to other sites', count(limits.DIGEST_VMS_MAX)],
+    ['VMs of a site that its summary for other sites names', count(limits.DIGEST_VMS_MAX)],
     ['free volumes of a site', count(limits.VOLUMES_MAX)],
     ['voters of a Raft group', count(limits.VOTERS_MAX)],
     ['characters of a name', count(limits.NAME_LENGTH_MAX)],
@@ -111,7 +111,7 @@ const SECTIONS: Readonly<Record<string, readonly Row[]>> = {
     ['time for which a queued command waits', days(limits.QUEUED_MS_MAX)],
   ],
   Journal: [
-    ['age of events, if there are newer ones', days(limits.JOURNAL_AGE_MS_MAX)],
+    ['age at which an event is dropped, if there are newer events', days(limits.JOURNAL_AGE_MS_MAX)],
     ['runs of a peer whose events are kept', count(limits.JOURNAL_BOOTS_KEPT)],
     ['events of one run', count(limits.JOURNAL_ENTRIES_MAX)],
     ["peers of the same site that keep a copy of a peer's events", count(limits.JOURNAL_HOLDERS_MAX)],

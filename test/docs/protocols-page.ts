@@ -10,7 +10,10 @@ const RELEASED_LEVEL = 45
 
 export function protocolsPage(): string {
   const own = CONVERSATIONS.filter(({ over }) => over !== 'library' && over !== 'multicast')
-  const ofLibraries = CONVERSATIONS.filter((each) => !own.includes(each))
+  const idsOver = (way: Conversation['over']): string =>
+    CONVERSATIONS.filter(({ over }) => over === way)
+      .map(({ id }) => `\`${id}\``)
+      .join(', ')
   const newer = FEATURES.filter(({ level }) => level > RELEASED_LEVEL)
   return `<!-- Printed from protocols/catalogue.ts and protocols/features.ts by \`npm run docs\`. Change it there. -->
 
@@ -34,11 +37,12 @@ receiver checks a frame's shape and size before it uses the frame, and disconnec
 Each name links to the file that declares and explains the messages. \`test/fixtures/frames/\` pins their bytes. Names in
 capitals are constants in \`protocols/\`.
 
-| conversation | id on the wire | carried as | purpose | largest frame |
-|---|---|---|---|---|
+| conversation | id on the wire | carried as | between | purpose | largest frame |
+|---|---|---|---|---|---|
 ${own.map(conversationRow).join('\n')}
 
-Packages of libp2p speak these protocols, only with admitted peers: ${ofLibraries.map(({ id }) => `\`${id}\``).join(', ')}.
+Packages of libp2p speak these protocols, only with admitted peers: ${idsOver('library')}.
+Peers on one LAN find each other by mDNS, under the name ${idsOver('multicast')}.
 
 [Permissions](../reference/permissions.md#what-other-sites-may-ask) lists the requests that other sites may send. The entries of the
 Raft logs are declared in \`node/state/mesh-commands/\` and \`node/state/site-commands/\`.
@@ -77,8 +81,8 @@ ${newer.map(({ level, name, until }) => `| ${level} | ${name} | ${until} |`).joi
 `
 }
 
-function conversationRow({ name, id, over, what, frames, source }: Conversation): string {
+function conversationRow({ name, id, over, between, what, frames, source }: Conversation): string {
   const title = source === undefined ? name : `[${name}](../../${source})`
   const largest = frames.length === 0 ? '' : humanBytes(Math.max(...frames.map(({ bytesMax }) => bytesMax)))
-  return `| ${title} | \`${id}\` | ${over} | ${inline(what)} | ${largest} |`
+  return `| ${title} | \`${id}\` | ${over} | ${inline(between)} | ${inline(what)} | ${largest} |`
 }
