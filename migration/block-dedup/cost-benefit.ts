@@ -18,7 +18,7 @@ export const LEVELS = { usual: 3, hard: 9 }
 
 /**
  * The first row whose rate is above the link's applies. One core compresses 8 MiB/s of output at level 9 (33 MiB/s of
- * content at a ratio of four) and 29 MiB/s at level 3 (decision 13); the rates are half of that.
+ * content at a ratio of four) and 29 MiB/s at level 3; the rates are half of that.
  */
 const METHODS: readonly (readonly [bytesPerS: number, method: Method])[] = [
   [4 * MIB, { kind: 'blocks', level: LEVELS.hard }],
