@@ -1,6 +1,6 @@
 /** The page of events: what a peer writes into its log, and into its journal. */
 import { EVENTS, type Row } from '../../node/base/events/events.ts'
-import { inline } from './source.ts'
+import { inline } from './table-cell.ts'
 
 type Params = Readonly<Record<string, string>>
 

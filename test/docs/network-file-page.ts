@@ -1,6 +1,6 @@
 /** docs/reference/network-file.md from the schema of the simulator's network files. */
 import { meshFile } from '../../simulator/plan/mesh-file.ts'
-import { inline } from './source.ts'
+import { inline } from './table-cell.ts'
 
 /** What of JSON Schema, and of the descriptions in mesh-file.ts, the table needs. */
 type Key = {

@@ -1,7 +1,7 @@
 /** docs/reference/policy.md from the schema of a site's policy. */
 import { policyKeys } from '../../node/placement/policy/schema.ts'
 import { resolved, spelledOut } from '../../node/placement/policy/site-policy.ts'
-import { inline } from './source.ts'
+import { inline } from './table-cell.ts'
 
 type Schema = {
   readonly type?: string

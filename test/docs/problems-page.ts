@@ -2,7 +2,7 @@
 import { problemsOf } from '../../node/features/monitoring/problems/problems.ts'
 import { shellLine } from '../../protocols/shell-quoting.ts'
 import { EXAMPLES } from '../node/features/monitoring/examples.ts'
-import { inline } from './source.ts'
+import { inline } from './table-cell.ts'
 
 export function problemsPage(): string {
   const rows = Object.values(EXAMPLES).flatMap((known) =>

@@ -3,7 +3,7 @@ import { humanBytes } from '../../protocols/amounts.ts'
 import { type Conversation, CONVERSATIONS } from '../../protocols/catalogue.ts'
 import { FEATURES } from '../../protocols/features.ts'
 import { BAD_FRAMES_PER_MINUTE_MAX } from '../../protocols/limits.ts'
-import { inline } from './source.ts'
+import { inline } from './table-cell.ts'
 
 /** The level of the last release. The page lists only the features above it. */
 const RELEASED_LEVEL = 45

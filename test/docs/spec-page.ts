@@ -1,6 +1,6 @@
 /** docs/reference/vm-spec.md from the schema of VM specs. */
 import { vmSpec } from '../../node/vm/spec-checks.ts'
-import { inline } from './source.ts'
+import { inline } from './table-cell.ts'
 
 /** What of JSON Schema our schemas are made of. */
 export type Schema = {
