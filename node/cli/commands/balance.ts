@@ -1,6 +1,7 @@
 /** `plan`, `rebalance` and the `policy` commands. Their implementation is loaded when one of them runs. */
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
+import { DETACH } from './job.ts'
 
 const SITE = {
   flags: '--site <site>',
@@ -63,7 +64,7 @@ export const BALANCE_COMMANDS: readonly Command[] = [
         summary: 'only if the steps are still those that status or plan has shown under this id',
       },
       DRY_RUN,
-      { flags: '--detach', summary: 'print the id of the job and exit; the job continues' },
+      DETACH,
     ],
     examples: [
       ['rebalance', 'mend what is wrong, or fill a new host'],

@@ -7,11 +7,9 @@ import type { Session } from '../session.ts'
 import { localTime, momentOf } from '../input/times.ts'
 import { showOrWatch } from '../output/watch.ts'
 import { VM } from './arguments.ts'
-import { runJob } from './job.ts'
+import { DETACH, runJob } from './job.ts'
 import { refuseIf } from '../../../protocols/outcome.ts'
 import { whyNotWholePoint } from '../../rpc/exact-names.ts'
-
-export const DETACH = { flags: '--detach', summary: 'print the id of the job, and return at once' } as const
 
 /** The flags that select a recovery point. `choiceOf` reads them. */
 export const CHOICE_OPTIONS: readonly OptionRow[] = [

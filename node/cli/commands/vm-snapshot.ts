@@ -6,8 +6,8 @@ import { confirmedForVms } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM } from './arguments.ts'
-import { runJob } from './job.ts'
-import { DETACH, listPoints, restore, RESTORE_OPTIONS } from './vm-restore.ts'
+import { DETACH, runJob } from './job.ts'
+import { listPoints, restore, RESTORE_OPTIONS } from './vm-restore.ts'
 
 const SNAPSHOT = { name: 'snapshot', summary: 'its name or id' } as const
 
