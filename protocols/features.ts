@@ -40,8 +40,6 @@ import { GodwitError } from './errors.ts'
 export type Feature = {
   readonly level: number
   readonly name: string
-  /** The commands and fields that are unavailable below this level. */
-  readonly gates: string
   /** How the group behaves until it reaches this level. */
   readonly until: string
 }
@@ -94,287 +92,298 @@ export const SITE_FAILOVER = 45
 export const SAFE_DEFAULTS = 46
 export const SIGNS_OF_LIFE = 47
 
-/** All features, in the order of their levels. docs/internals/protocols.md is printed from this table. */
+/**
+ * All features, in the order of their levels. The comment in each row names the commands and fields that are unavailable below its
+ * level. docs/internals/protocols.md prints the rows that are newer than the last release.
+ */
 export const FEATURES: readonly Feature[] = [
   {
     level: STAGGERED_ELECTIONS,
     name: 'staggered elections',
-    gates: 'field `staggerTicks` of the envelope command `timing`',
+    // This level adds: field `staggerTicks` of the envelope command `timing`.
     until: 'each follower waits for a random time before it stands for election',
   },
   {
     level: SITE_COPIES,
     name: 'copies of a site',
-    gates: 'command `copies` of a site group',
+    // This level adds: command `copies` of a site group.
     until: 'no peer of another site keeps a copy of the log',
   },
   {
     level: SITE_GENERATIONS,
     name: 'registered generations',
-    gates: 'command `site-generation` of the mesh group',
+    // This level adds: command `site-generation` of the mesh group.
     until: 'of two recoveries of one log the higher number wins',
   },
   {
     level: FORCED_CANCELS,
     name: 'forced cancels',
-    gates: 'field `force` of `move-cancel` and `vm-move-cancel`, command `vm-raise` of a site group',
+    // This level adds: field `force` of `move-cancel` and `vm-move-cancel`, command `vm-raise` of a site group.
     until: 'a move whose destination is gone for good after a recovery is not cancelled',
   },
   {
     level: STOPS_WHILE_CANCELLING,
     name: 'stops while a move is being cancelled',
-    gates: 'field `cancelling` of `vm-want`',
+    // This level adds: field `cancelling` of `vm-want`.
     until: 'a VM starts and stops again once the cancel of its move is agreed on',
   },
   {
     level: ENDED_TOKENS,
     name: 'ended tokens give way',
-    gates: 'field `makesRoom` of `token-create`, and what it is answered where there is no room',
+    // This level adds: field `makesRoom` of `token-create`, and what it is answered where there is no room.
     until: 'tokens that have ended count among TOKENS_MAX until a day after they would have expired',
   },
   {
     level: REMOVERS,
     name: 'removals say by whom',
-    gates: 'field `by` of `peer-remove`, and of removed peers in the state of the mesh group',
+    // This level adds: field `by` of `peer-remove`, and of removed peers in the state of the mesh group.
     until: 'a removed peer is told when it was removed, and not by whom',
   },
   {
     level: MOVES_ACROSS_RECOVERIES,
     name: 'moves across recoveries and cuts',
-    gates:
-      'field `named` of `move-intend` and `vm-move`, `offered` of `move-take` and `vm-take`, `host` and `only` of `move-cancel` and `vm-move-cancel`, `home` of `vm-left`, `keepsName` of `unreserve`, `renames` of `vm-adopt`, `carried` of `vm-want`, `idle` of `peer-remove`; command `move-wish`',
+    // This level adds: field `named` of `move-intend` and `vm-move`, `offered` of `move-take` and `vm-take`, `host` and `only` of
+    // `move-cancel` and `vm-move-cancel`, `home` of `vm-left`, `keepsName` of `unreserve`, `renames` of `vm-adopt`, `carried` of
+    // `vm-want`, `idle` of `peer-remove`; command `move-wish`.
     until:
       'a destination alone sees to it that it takes no offer from before a recovery; a name that is reserved lapses with the room; a VM that was offered is not stopped while its move is being cancelled; a peer is removed though a VM was just offered to it',
   },
   {
     level: REMOVED_TOKENS,
     name: 'removals revoke tokens',
-    gates: 'field `revokes` of `peer-remove`',
+    // This level adds: field `revokes` of `peer-remove`.
     until: 'tokens that a removed peer made stay open in the list; its join listener admits nobody',
   },
   {
     level: CODED_REFUSALS,
     name: 'refusals as codes',
-    gates: 'what groups keep of refusals and of reasons of moves: codes with parameters',
+    // This level adds: what groups keep of refusals and of reasons of moves: codes with parameters.
     until: 'they keep the sentences of the first release, to the byte',
   },
   {
     level: USER_DATA,
     name: 'user data of VMs stays on their hosts',
-    gates: 'command `vm-withhold` of both groups',
+    // This level adds: command `vm-withhold` of both groups.
     until: 'user data stands in the specs that both logs hold; `vm show` withholds it all the same',
   },
   {
     level: SESSION_OWNERS,
     name: 'sessions have owners',
-    gates: 'field `by` of the envelope commands `open` and `do`, and of sessions in snapshots',
+    // This level adds: field `by` of the envelope commands `open` and `do`, and of sessions in snapshots.
     until: 'a session takes commands of every peer that names it',
   },
   {
     level: CHANGED_SPECS,
     name: 'specs can be changed',
-    gates: 'command `vm-spec` of a site group, field `spec` of `vm-move`',
+    // This level adds: command `vm-spec` of a site group, field `spec` of `vm-move`.
     until:
       'a VM keeps the spec and the name that it was created with; inside a site it moves only to a host with bridges of the same names',
   },
   {
     level: IMAGE_VERSIONS,
     name: 'versions of images',
-    gates:
-      'field `replaces` of `image-name`, `older` of images in the state of a site group, command `image-rename`, names of images with `.` and `_`',
+    // This level adds: field `replaces` of `image-name`, `older` of images in the state of a site group, command `image-rename`,
+    // names of images with `.` and `_`.
     until: 'the name of an image is never removed, changed or given to another image',
   },
   {
     level: FORCED_DELETIONS,
     name: 'deletion of VMs whose host is lost',
-    gates: 'field `force` of `vm-delete`, `name` of deleted VMs in the state of a site group',
+    // This level adds: field `force` of `vm-delete`, `name` of deleted VMs in the state of a site group.
     until: 'a VM is deleted by its host alone, and keeps its name until then',
   },
   {
     level: VIEWER_TOKENS,
     name: 'tokens of viewers',
-    gates: 'commands `viewer-token-create` and `viewer-token-revoke` of the mesh group',
+    // This level adds: commands `viewer-token-create` and `viewer-token-revoke` of the mesh group.
     until: 'status endpoints ask for no token, unless their configuration does',
   },
   {
     level: SITE_REMOVALS,
     name: 'removal of sites',
-    gates: 'command `site-remove` of the mesh group',
+    // This level adds: command `site-remove` of the mesh group.
     until: 'a site without peers stays in the list, and keeps its name',
   },
   {
     level: OPERATORS,
     name: 'operators at other machines',
-    gates:
-      'field `operator` of `token-create`, commands `operator-admit` and `operator-remove` of the mesh group',
+    // This level adds: field `operator` of `token-create`, commands `operator-admit` and `operator-remove` of the mesh group.
     until: 'only users of a host give commands',
   },
   {
     level: COMPACT_DIGESTS,
     name: 'compact digests',
-    gates: 'topic `/godwit/MESH/sites/2`, on which sites publish the less often the more of them there are',
+    // This level adds: topic `/godwit/MESH/sites/2`, on which sites publish the less often the more of them there are.
     until:
       'each site publishes a digest every 10 s, which costs each peer of a large mesh hundreds of kilobytes a second',
   },
   {
     level: MACHINE_LAYOUT_THREE,
     name: 'machine layout 3 for new VMs',
-    gates: 'layout 3 and a CPU level as what a new VM gets when its spec names neither',
+    // This level adds: layout 3 and a CPU level as what a new VM gets when its spec names neither.
     until: 'such a VM gets layout 2 and `qemu64`, with which it can move to the older peers of other sites',
   },
   {
     level: REPEATED_JOINS,
     name: 'repeated joins',
-    gates: 'field `repeats` of `admit`, `founds` of tokens in the state of the mesh group',
+    // This level adds: field `repeats` of `admit`, `founds` of tokens in the state of the mesh group.
     until: 'a join whose answer was lost is repeated with the same token, or after `godwit peer remove`',
   },
   {
     level: RENAMED_DEPENDENCIES,
     name: 'renames of VMs that others depend on',
-    gates:
-      'field `dependents` of `vm-spec`; `vm-create`, `vm-spec` and `vm-move` refuse a new name in `dependsOn` that no VM has',
+    // This level adds: field `dependents` of `vm-spec`; `vm-create`, `vm-spec` and `vm-move` refuse a new name in `dependsOn`
+    // that no VM has.
     until: 'a VM that others depend on keeps its name',
   },
   {
     level: STOPS_WHILE_WAITING,
     name: 'starts and stops while a move waits',
-    gates: 'field `wanted` of `move-take`',
+    // This level adds: field `wanted` of `move-take`.
     until: 'a VM that waits to move to another site is started or stopped only after its move is cancelled',
   },
   {
     level: PLANS,
     name: 'plans',
-    gates: 'commands `plan-start`, `plan-step` and `plan-cancel` of a site group',
+    // This level adds: commands `plan-start`, `plan-step` and `plan-cancel` of a site group.
     until: 'the command carries out a drain or a batch of moves itself, and has to keep running',
   },
   {
     level: POINTS,
     name: 'recovery points',
-    gates:
-      'commands `vm-restore`, `vm-failover` and `site-protect`, field `origin` of `vm-create`, keys `protect`, `removedDisks`, `slot` and `source` of a spec; manifest files of version 3',
+    // This level adds: commands `vm-restore`, `vm-failover` and `site-protect`, field `origin` of `vm-create`, keys `protect`,
+    // `removedDisks`, `slot` and `source` of a spec; manifest files of version 3.
     until: 'snapshots are made, but no VM is restored, copied or protected by a rule',
   },
   {
     level: PAIRS,
     name: 'synchronous copies and failover',
-    gates:
-      '`health` and `watchdog` in a spec, and HTTP checks of moves; command `vm-recover` and field `recovered` of moves in the mesh group, field `origin` of `vm-adopt`; command `site-witness` and field `witness` of a site; commands `pair-set` and `pair-take`, field `pair` of VMs and `isCopy` and `takeover` of their origin; `askedMs` of VMs and `vm-want`, and its `isWish`; `rpo: 0` and `remoteRpo` in a rule',
+    // This level adds: `health` and `watchdog` in a spec, and HTTP checks of moves; command `vm-recover` and field `recovered` of
+    // moves in the mesh group, field `origin` of `vm-adopt`; command `site-witness` and field `witness` of a site; commands
+    // `pair-set` and `pair-take`, field `pair` of VMs and `isCopy` and `takeover` of their origin; `askedMs` of VMs and
+    // `vm-want`, and its `isWish`; `rpo: 0` and `remoteRpo` in a rule.
     until: 'no VM has a synchronous copy, and none fails over by itself',
   },
   {
     level: QUIET,
     name: 'quiet links between sites',
-    gates:
-      'few connections, slow probes and heartbeats, and digests only after a change; fields `metered` and `budget` of `peer-update` and of peers in the state of the mesh group; command `site-overdraw`',
+    // This level adds: few connections, slow probes and heartbeats, and digests only after a change; fields `metered` and
+    // `budget` of `peer-update` and of peers in the state of the mesh group; command `site-overdraw`.
     until: 'an idle site sends gigabytes a month, and other sites do not know that it is metered',
   },
   {
     level: PLACEMENT,
     name: 'rules, policies and sleep',
-    gates:
-      'key `placement` of a spec, whose `apart` and `together` both logs check; command `vm-ties` and field `tied` of the mesh group; command `host-label` and field `configuredLabels` of a site; commands `site-policy` and `site-advice`, fields `drained`, `policies` and `advice` of a site, `failedMoves` of its VMs, `policy` of plans and `planned` of their steps; commands `sleep-order`, `sleep-step`, `sleep-cancel` and `peer-sleep`, and field `sleep` of a site and of peers',
+    // This level adds: key `placement` of a spec, whose `apart` and `together` both logs check; command `vm-ties` and field
+    // `tied` of the mesh group; command `host-label` and field `configuredLabels` of a site; commands `site-policy` and
+    // `site-advice`, fields `drained`, `policies` and `advice` of a site, `failedMoves` of its VMs, `policy` of plans and
+    // `planned` of their steps; commands `sleep-order`, `sleep-step`, `sleep-cancel` and `peer-sleep`, and field `sleep` of a
+    // site and of peers.
     until: 'VMs have no rules, sites have the default policy and only recommend, and no host sleeps',
   },
   {
     level: NETWORKS,
     name: 'networks that span sites',
-    gates:
-      'cards of kind `network`, `tags` and `services` in a spec; field `addresses` of VMs, `networks` of the mesh group and `pool` of a site, with their commands',
+    // This level adds: cards of kind `network`, `tags` and `services` in a spec; field `addresses` of VMs, `networks` of the mesh
+    // group and `pool` of a site, with their commands.
     until: 'no network can be created',
   },
   {
     level: FLEETS,
     name: 'fleets and projects',
-    gates:
-      'fields `fleets`, `projects` and `queued` of both groups, with their commands; `project` of specs, networks and operators; `renewal` of VMs; `signers` of peers, commands `invite` and `site-give-up`; secrets in user data',
+    // This level adds: fields `fleets`, `projects` and `queued` of both groups, with their commands; `project` of specs, networks
+    // and operators; `renewal` of VMs; `signers` of peers, commands `invite` and `site-give-up`; secrets in user data.
     until: 'there are no fleets, projects, secrets or queued commands',
   },
   {
     level: RUNTIMES,
     name: 'containers, volumes and devices',
-    gates:
-      'keys of specs for runtimes, volumes, devices and other hardware; `container` of images; `volumes` of sites, with their commands',
+    // This level adds: keys of specs for runtimes, volumes, devices and other hardware; `container` of images; `volumes` of
+    // sites, with their commands.
     until: 'all VMs are x86-64 guests of QEMU with virtio devices',
   },
   {
     level: LAST_COPIES,
     name: 'deletion of fleets, and volumes from standbys',
-    gates:
-      'commands `fleet-delete` of the mesh group and `fleet-forget` of a site group; field `standby` of lost volumes',
+    // This level adds: commands `fleet-delete` of the mesh group and `fleet-forget` of a site group; field `standby` of lost
+    // volumes.
     until:
       'a fleet keeps its name for good; the volume of a VM that was deleted by force comes back only with its host, or in a fork',
   },
   {
     level: CHECKED_CHANGES,
     name: 'changes that name what they build on',
-    gates: 'field `basis` of `vm-spec`, `site-protect`, `site-policy` and `operator-set`',
+    // This level adds: field `basis` of `vm-spec`, `site-protect`, `site-policy` and `operator-set`.
     until:
       "of two changes at once of a site's protection or an operator's rights, or of a spec during an election, one can be lost",
   },
   {
     level: TRANSITIONS,
     name: 'one transition for disks and hosts',
-    gates:
-      'command `vm-transition` of a site group, fields `replaced` and `failingMs` of the members of its fleets; `vm-move` keeps a detached volume in its site; `move-cancel` and `vm-move-cancel` by the site of a lost source; `site-remove` cancels the moves from its site; `present-grant` brings the disks of a grant of the same epoch; `vm-spec` of a VM whose host was removed',
+    // This level adds: command `vm-transition` of a site group, fields `replaced` and `failingMs` of the members of its fleets;
+    // `vm-move` keeps a detached volume in its site; `move-cancel` and `vm-move-cancel` by the site of a lost source;
+    // `site-remove` cancels the moves from its site; `present-grant` brings the disks of a grant of the same epoch; `vm-spec` of
+    // a VM whose host was removed.
     until:
       'a restore or a failover can pass for an update, undo a `vm set`, or leave a volume blank; a new leader begins the deadline of an update again; only its source cancels a move to another site; the VM of a removed host cannot be changed',
   },
   {
     level: DISKS_HELD_ONCE,
     name: 'disks held once, and pools',
-    gates: 'patches and references in the chunk store, merged disks; key `pool` of a spec',
+    // This level adds: patches and references in the chunk store, merged disks; key `pool` of a spec.
     until: 'a host keeps the data of a VM two to four times, and all VMs in its data folder',
   },
   {
     level: SITE_RIGHTS,
     name: 'limited sites',
-    gates:
-      'commands `site-limit` and `site-grant`; who has admitted a peer, and `stolen` of `peer-remove`; former signers; operators that expire; `project` of an image; key `container.expand` of a spec',
+    // This level adds: commands `site-limit` and `site-grant`; who has admitted a peer, and `stolen` of `peer-remove`; former
+    // signers; operators that expire; `project` of an image; key `container.expand` of a spec.
     until: 'every site is trusted, and all projects share the disks of an imported VM',
   },
   {
     level: STACKS,
     name: 'sidecars, mounts and machine layout 4',
-    gates:
-      'keys `sidecars`, `container.mounts`, `freeze` and `trunks` of a spec, and `machine: 4`; `shares`, `seed` and `sidecar` of a disk; `at` of a rule for backups; checks with `exec:` and `in:`; field `restoredBy` of VMs; command `vm-migrated`',
+    // This level adds: keys `sidecars`, `container.mounts`, `freeze` and `trunks` of a spec, and `machine: 4`; `shares`, `seed`
+    // and `sidecar` of a disk; `at` of a rule for backups; checks with `exec:` and `in:`; field `restoredBy` of VMs; command
+    // `vm-migrated`.
     until: 'each container has volumes of its own, and new VMs get machine layout 3',
   },
   {
     level: UNATTENDED,
     name: 'spares, tokens for the shelf, and fleets of hosts',
-    gates:
-      'field `spares` of the mesh group, and command `spare-end`; `deputies` of a token; command `fleet-keepers`; `isOfHosts` of a fleet, and `level` of its report',
+    // This level adds: field `spares` of the mesh group, and command `spare-end`; `deputies` of a token; command `fleet-keepers`;
+    // `isOfHosts` of a fleet, and `level` of its report.
     until:
       'a token needs its issuer, a host is replaced and upgraded by hand, and a fleet has fewer keepers after a removal',
   },
   {
     level: BARRED_VMS,
     name: 'VMs that are barred from starting',
-    gates: 'key `barred` of a spec',
+    // This level adds: key `barred` of a spec.
     until: 'no VM is transferred to another mesh',
   },
   {
     level: FAST_DISKS,
     name: 'fast disks, and machine layout 5',
-    gates: 'fields `chains` and `step` of recovery points; `machine: 5` and `pluggedCpus` in a spec',
+    // This level adds: fields `chains` and `step` of recovery points; `machine: 5` and `pluggedCpus` in a spec.
     until: 'each recovery point hashes all chunks that have changed, and new VMs get machine layout 4',
   },
   {
     level: OWNED_FACTS,
     name: 'versions of records, and labels of disks',
-    gates:
-      'field `version` of VMs, `version`, `askedMs` and `membership` of `present-grant`, `renewed` of the members of fleets, `code` of their reports, `withdrawn` of a site, `origin` of `address-issue`, `reserved` of issued addresses, `noticeKeys` of `site-advice`, `nowMs` of `peer-update`, `cloud` of images; `ejected` in a spec; the time of most peers in `atMs` of `move-wish` and `carried`; commands `disk-label` and `origin-withdraw` of a site group',
+    // This level adds: field `version` of VMs, `version`, `askedMs` and `membership` of `present-grant`, `renewed` of the members
+    // of fleets, `code` of their reports, `withdrawn` of a site, `origin` of `address-issue`, `reserved` of issued addresses,
+    // `noticeKeys` of `site-advice`, `nowMs` of `peer-update`, `cloud` of images; `ejected` in a spec; the time of most peers in
+    // `atMs` of `move-wish` and `carried`; commands `disk-label` and `origin-withdraw` of a site group.
     until:
       "a recovery of a site's log can undo a stop, a `vm set` or an update that the VM's host has already applied",
   },
   {
     level: WAYS_BACK,
     name: 'recovery keys, and the way back after a loss',
-    gates: [
-      'command `site-return`, and fields `formerHomes` and `departure` of the mesh group; `formerHost` of VMs; `renames` of `vm-move`',
-      'command `recovery-key` and fields `recoveryKey` and `successor` of the mesh group',
-      'fields `departed` and `newLimitedSites`, spares for removed hosts, and `peer-remove` of a removed host as stolen',
-    ].join('; '),
+    // This level adds: command `site-return`, and fields `formerHomes` and `departure` of the mesh group; `formerHost` of VMs;
+    // `renames` of `vm-move`; command `recovery-key` and fields `recoveryKey` and `successor` of the mesh group; fields
+    // `departed` and `newLimitedSites`, spares for removed hosts, and `peer-remove` of a removed host as stolen.
     until: [
       'replication does not turn round, and `site evacuate` and `site return` are refused',
       'the mesh has no recovery key',
@@ -384,34 +393,35 @@ export const FEATURES: readonly Feature[] = [
   {
     level: IMAGE_COPIES,
     name: 'copies of images',
-    gates:
-      'field `pins` of the mesh group, and its commands `image-pin`, `image-unpin`, `image-keepers` and `image-damaged`',
+    // This level adds: field `pins` of the mesh group, and its commands `image-pin`, `image-unpin`, `image-keepers` and
+    // `image-damaged`.
     until: '`image pin --copies` is refused',
   },
   {
     level: EARLY_STARTS,
     name: 'early starts',
-    gates: 'field `early` of VMs, of their origins and of spares; `isDrill` of an origin',
+    // This level adds: field `early` of VMs, of their origins and of spares; `isDrill` of an origin.
     until: '`--early` is refused, and drills record no reads',
   },
   {
     level: SITE_FAILOVER,
     name: 'failover between sites',
-    gates:
-      '`failover: site` in specs; `lease-set`, `lease-arm` and `lease-disarm`; field `lease` of `vm-recover`',
+    // This level adds: `failover: site` in specs; `lease-set`, `lease-arm` and `lease-disarm`; field `lease` of `vm-recover`.
     until: '`--failover site` is refused',
   },
   {
     level: SAFE_DEFAULTS,
     name: 'safe defaults',
-    gates:
-      'a token without a choice of trust founds a limited site; the tokens of an operator end with its rights; field `vm` of `site-give-up`; keys `inherit` and `without` of `protect` in a spec; command `vm-bar` and field `bars` of the mesh group; field `got` of a member of a fleet; the VMs that a spare has dropped; the former volumes of a recovered site; field `isReplaced` of `peer-remove`',
+    // This level adds: a token without a choice of trust founds a limited site; the tokens of an operator end with its rights;
+    // field `vm` of `site-give-up`; keys `inherit` and `without` of `protect` in a spec; command `vm-bar` and field `bars` of the
+    // mesh group; field `got` of a member of a fleet; the VMs that a spare has dropped; the former volumes of a recovered site;
+    // field `isReplaced` of `peer-remove`.
     until: 'the rules of level 45 apply',
   },
   {
     level: SIGNS_OF_LIFE,
     name: 'signs of life',
-    gates: "field `sign` of a fleet's member; `expendable` in a spec",
+    // This level adds: field `sign` of a fleet's member; `expendable` in a spec.
     until: 'a rollout goes on although the new guest gives no sign of life; `--expendable` is refused',
   },
 ]
