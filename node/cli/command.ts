@@ -2,7 +2,9 @@
 import type { Noun } from '../endpoints/control/names-file.ts'
 import type { Answer, KindOf, Method } from '../rpc/operations.ts'
 import { FORMATS, type Values, type Words } from './invocation.ts'
-import type { Session } from './session.ts'
+import type { Ending, Sentence, Session } from './session.ts'
+import { shownWithSites } from '../base/text.ts'
+import type { Views } from './columns/column.ts'
 
 /**
  * What a path names. `read` and `written`: a file of the machine where the command is typed, also if the peer is at another (named-files.ts).
@@ -61,9 +63,62 @@ type Destruction = {
   readonly question?: (session: Session) => string | undefined | Promise<string | undefined>
 }
 
-export type Command = {
-  readonly name: string
+/** The sentence is printed below the answer. */
+export const below = <T extends object>(sentence: Sentence<T>): Ending => ({
+  sentence: (answer: T, session) =>
+    sentence(Array.isArray(answer) ? answer : shownWithSites(answer), session),
+})
+
+/** The sentence is printed instead of the answer. */
+export const instead = <T extends object>(sentence: Sentence<T>): Ending => ({
+  ...below(sentence),
+  hidesAnswer: true,
+})
+
+/** The command, or the job that it follows, prints the last line itself. */
+export const OWN: Ending = {}
+
+/** The command prints the last line itself, instead of the answer. */
+export const OWN_ALONE: Ending = { hidesAnswer: true }
+
+/** The titles under which the help lists commands, by the command whose help it is. Other lists are short, and have none. */
+export const HELP_GROUPS = {
+  godwit: [
+    'Run workloads',
+    'Watch',
+    'Roll out from files',
+    'Hosts and sites',
+    'Room and placement',
+    'Access',
+    'Tools',
+  ],
+  'godwit vm': ['Look', 'Create and change', 'Power', 'Get in', 'Go back in time', 'Protect', 'Move'],
+} as const
+
+/** What the rows of commands and of nouns have in common. */
+type Word = {
+  /** The title under which the help lists it. It must be set if its list has titles, and not otherwise. */
+  readonly group?: (typeof HELP_GROUPS)[keyof typeof HELP_GROUPS][number]
+  /** Other last words with exactly the same meaning. */
   readonly aliases?: readonly string[]
+}
+
+/** The words that several commands begin with, such as `vm snapshot`. */
+export type NounRow = Word & {
+  readonly summary: string
+  /** The command that is meant if a name stands in place of the verb, as in `vm snapshot web noon`. */
+  readonly withoutVerb?: string
+}
+
+export type Command = Word & {
+  readonly name: string
+  /**
+   * What users of other tools type for this command. It is refused with a hint at this command. A guess may end with a
+   * flag that its own command does not have.
+   */
+  readonly guesses?: readonly string[]
+  /** Guesses for this command with certain flags, by those flags. */
+  readonly guessesWith?: Readonly<Record<string, readonly string[]>>
   /** The command's summary in the help: a full, short sentence, without a full stop. */
   readonly summary: string
   /** The help text that says what else a user must know about the command, in up to three sentences. */
@@ -74,6 +129,10 @@ export type Command = {
   readonly destroys?: Destruction
   /** Command lines without `godwit`, each with its purpose. */
   readonly examples: readonly (readonly [line: string, does: string])[]
+  /** The columns of answers that only this command prints, by their kind. Shared and long views are in columns/. */
+  readonly views?: Views
+  /** It must be set if the command changes something. */
+  readonly ending?: Ending
   /** Whether the command prints a list, and so also has LIST_OPTIONS. */
   readonly lists?: boolean
   /** Runs the command once for all names, instead of once for each name. It is for names that depend on each other. */

@@ -1,5 +1,5 @@
 /** Every command of the CLI, in the order of the manual, with aliases from incus, docker, kubectl and nomad. */
-import { type Command, YES } from './command.ts'
+import { type Command, type NounRow, YES } from './command.ts'
 import { SIGNER_COMMANDS } from './commands/signer.ts'
 import { ALERT_TEST } from './commands/alert.ts'
 import { CAPACITY } from './commands/capacity.ts'
@@ -128,36 +128,44 @@ export const COMMANDS: readonly Command[] = ROWS.map(withYes).map((row) =>
     : row,
 )
 
-/** The aliases of the first words of commands. */
-export const NOUN_ALIASES: Readonly<Record<string, readonly string[]>> = { peer: ['node'] }
-
-/** Descriptions of the first words of commands. */
-export const NOUNS: Readonly<Record<string, string>> = {
-  peer: 'Manage the peers of the mesh',
-  site: 'List and remove sites: groups of peers that share a LAN',
-  raft: 'Manage the Raft groups of the mesh and its sites',
-  'raft snapshot': 'Back up and restore a Raft group',
-  vm: 'Manage virtual machines and containers',
-  'vm replica': 'Look after the replicas that this peer holds',
-  'vm snapshot': 'Save the state of a VM under a name, and go back to it',
-  backup: 'Restore, check and prune backups in a folder or a bucket',
-  image: 'Manage disk images',
-  policy: 'Say when a site moves VMs and puts hosts to sleep by itself',
-  fleet: 'Roll out the same VM to many sites',
-  volume: 'Manage disks that outlive their VMs and containers',
-  network: 'Connect VMs across sites, and open ways in',
-  'network rule': 'Allow and deny connections on a network',
-  job: 'Follow and cancel long tasks',
-  alert: 'Check that alerts arrive',
-  audit: 'Check the journals of events',
-  'recovery-key': 'Prepare for the loss of the office',
-  token: 'Manage tokens for peers, operators and viewers',
-  signer: 'Make and list the keys that sites take commands from',
-  project: 'Share the mesh between teams, with quotas',
-  device: 'List the USB and PCI devices that VMs can have',
-  mesh: 'List the meshes that this machine has logged in to',
-  operator: 'Manage operators at other machines, and their roles',
-  driver: 'Test programs that run workloads for Godwit',
-  sim: 'Simulate your network: what happens when it fails, and what it costs',
-  config: 'Show and check the configuration',
+/** The words that begin commands, and are no commands themselves. */
+export const NOUNS: Readonly<Record<string, NounRow>> = {
+  peer: { summary: 'Manage the peers of the mesh', group: 'Hosts and sites', aliases: ['node'] },
+  site: { summary: 'List and remove sites: groups of peers that share a LAN', group: 'Hosts and sites' },
+  raft: { summary: 'Manage the Raft groups of the mesh and its sites', group: 'Hosts and sites' },
+  'raft snapshot': { summary: 'Back up and restore a Raft group' },
+  vm: { summary: 'Manage virtual machines and containers', group: 'Run workloads' },
+  'vm replica': { summary: 'Look after the replicas that this peer holds', group: 'Protect' },
+  'vm snapshot': {
+    summary: 'Save the state of a VM under a name, and go back to it',
+    group: 'Go back in time',
+    withoutVerb: 'vm snapshot create',
+  },
+  backup: {
+    summary: 'Restore, check and prune backups in a folder or a bucket',
+    group: 'Run workloads',
+    withoutVerb: 'vm backup',
+  },
+  image: { summary: 'Manage disk images', group: 'Run workloads' },
+  policy: {
+    summary: 'Say when a site moves VMs and puts hosts to sleep by itself',
+    group: 'Room and placement',
+  },
+  fleet: { summary: 'Roll out the same VM to many sites', group: 'Roll out from files' },
+  volume: { summary: 'Manage disks that outlive their VMs and containers', group: 'Run workloads' },
+  network: { summary: 'Connect VMs across sites, and open ways in', group: 'Run workloads' },
+  'network rule': { summary: 'Allow and deny connections on a network' },
+  job: { summary: 'Follow and cancel long tasks', group: 'Watch' },
+  alert: { summary: 'Check that alerts arrive', group: 'Watch' },
+  audit: { summary: 'Check the journals of events', group: 'Access' },
+  'recovery-key': { summary: 'Prepare for the loss of the office', group: 'Access' },
+  token: { summary: 'Manage tokens for peers, operators and viewers', group: 'Access' },
+  signer: { summary: 'Make and list the keys that sites take commands from', group: 'Access' },
+  project: { summary: 'Share the mesh between teams, with quotas', group: 'Access' },
+  device: { summary: 'List the USB and PCI devices that VMs can have', group: 'Run workloads' },
+  mesh: { summary: 'List the meshes that this machine has logged in to', group: 'Access' },
+  operator: { summary: 'Manage operators at other machines, and their roles', group: 'Access' },
+  driver: { summary: 'Test programs that run workloads for Godwit', group: 'Tools' },
+  sim: { summary: 'Simulate your network: what happens when it fails, and what it costs', group: 'Tools' },
+  config: { summary: 'Show and check the configuration', group: 'Hosts and sites' },
 }

@@ -2,37 +2,17 @@
  * The words that users of qm, incus, virsh, docker, kubectl and restic type. Each table maps what is right in Godwit to
  * the guesses for it, separated by commas. Words with exactly the same meaning are aliases instead (commands.ts).
  */
+import { COMMANDS } from './commands.ts'
+
 export type Guesses = Readonly<Record<string, string>>
 
-/** Guesses of whole commands. A guess may end with a flag that its command does not have. */
-export const COMMAND_GUESSES: Guesses = {
-  'alert test': 'mail, email, notify, notification, alert add, alert create, alert set',
-  'backup disconnect': 'backup close, backup detach',
-  'backup list': 'snapshots, backup snapshots',
-  'backup prune': 'forget, backup forget, backup delete, backup rm',
-  'backup restore': 'qmrestore, vm restore --from',
-  'backup verify': 'backup check',
-  'config show': 'config set, config edit, config get',
-  'image import': 'pull, load, iso, image add, image load, image upload, image download',
-  'image list': 'images',
-  'image rm': 'rmi',
-  leave: 'uninstall, purge, mesh leave, peer leave',
-  'network list': 'net-list',
-  'peer drain --move-vms': 'maintenance, evacuate, peer maintenance, peer evacuate',
-  'peer drain --undo --move-back': 'peer restore',
-  run: 'vm run',
-  'site evacuate': 'site drain',
-  'site return': 'failback, site failback',
-  'token create': 'peer add',
-  top: 'stats',
-  'vm backup': 'vzdump, backup create, backup add, backup init, backup run, backup schedule',
-  'vm files --from':
-    'mount, dump, backup mount, backup dump, backup extract, backup restore --include, backup restore --file',
-  'vm move': 'vm set --host, vm set --site',
-  'vm set --add-disk': 'device add, config device',
-  'vm set --nic': 'network attach, network connect',
-  'vm set --volume': 'volume attach',
-}
+/** Guesses of whole commands, from their rows. */
+export const COMMAND_GUESSES: Guesses = Object.fromEntries(
+  COMMANDS.flatMap(({ guesses, guessesWith = {}, name }) => [
+    ...(guesses === undefined ? [] : [[name, guesses.join(', ')] as const]),
+    ...Object.entries(guessesWith).map(([flags, typed]) => [`${name} ${flags}`, typed.join(', ')] as const),
+  ]),
+)
 
 /** Guesses of one word. A row counts wherever its first word is a command: `stop --kill` counts after `vm`. */
 export const WORD_GUESSES: Guesses = {
@@ -70,12 +50,6 @@ export const WORD_GUESSES: Guesses = {
   'snapshot delete': 'delsnapshot, snapshot-delete',
   drain: 'cordon',
   'drain --undo': 'uncordon, undrain',
-}
-
-/** The command that is meant if a name stands in place of the verb, as in `vm snapshot web noon`. */
-export const WITHOUT_VERB: Readonly<Record<string, string>> = {
-  backup: 'vm backup',
-  'vm snapshot': 'vm snapshot create',
 }
 
 /** Guesses of flags, without their dashes and without the number in `--net0`. A row counts if the command has its flag. */

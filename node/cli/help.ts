@@ -1,7 +1,8 @@
 /** The commands and flags in help, grouped by task. A test checks that each command of a grouped list has one group. */
 import type { Command as Parser } from 'commander'
-import { type Command, longOf, type OptionRow, optionsOf } from './command.ts'
+import { type Command, HELP_GROUPS, longOf, type OptionRow, optionsOf } from './command.ts'
 import { CONFIG_OPTIONS } from './config-options.ts'
+import { COMMANDS, NOUNS } from './commands.ts'
 
 /** The everyday commands, which the help lists first. */
 export const DAILY: readonly (readonly [command: string, does: string])[] = [
@@ -36,28 +37,6 @@ export const TASKS: Command['examples'] = [
   ['alert test --help', 'set up alerts by mail'],
   ['leave', 'take this host out of the mesh; to uninstall, then: apt purge godwit'],
 ]
-
-/** The groups of each command list, keyed by the parent command. Other lists are short, and have no groups. */
-export const HELP_GROUPS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
-  godwit: {
-    'Run workloads': 'vm run image volume network backup device',
-    Watch: 'status ui events top history job wait alert doctor',
-    'Roll out from files': 'apply diff fleet import schema',
-    'Hosts and sites': 'init join recover up leave peer site config raft',
-    'Room and placement': 'df capacity usage plan rebalance policy',
-    Access: 'token login logout mesh operator project signer recovery-key audit',
-    Tools: 'sim driver completion version help',
-  },
-  'godwit vm': {
-    Look: 'list show logs explain plan',
-    'Create and change': 'create set edit rename copy seal delete',
-    Power: 'start stop restart reset pause resume',
-    'Get in': 'console ssh exec cp forward',
-    'Go back in time': 'snapshot points restore files',
-    Protect: 'protect backup replica failover',
-    Move: 'move transfer export import',
-  },
-}
 
 /** A command with more options than this lists its rarer ones in groups. */
 const UNGROUPED_MAX = 20
@@ -108,15 +87,24 @@ type Rows = readonly (readonly [name: string, text: string])[]
 export const pathOf = (parser: Parser): string =>
   parser.parent === null ? parser.name() : `${pathOf(parser.parent)} ${parser.name()}`
 
+/** Returns a parser's words without `godwit`, as they stand in its row. */
+export const nameOf = (parser: Parser): string => pathOf(parser).replace(/^godwit ?/, '')
+
+/** Returns the commands below a parser under their titles, or undefined if its list has no titles. */
+export function groupsOf(parser: Parser): [title: string, commands: Parser[]][] | undefined {
+  const titles: Readonly<Record<string, readonly string[]>> = HELP_GROUPS
+  const groupOf = (name: string) => (NOUNS[name] ?? COMMANDS.find((each) => each.name === name))?.group
+  return titles[pathOf(parser)]?.map((title) => [
+    title,
+    parser.commands.filter((each) => groupOf(nameOf(each)) === title),
+  ])
+}
+
 /** Returns the lists for `--help`, with every command and its summary. */
 export function commandLists(parser: Parser, columns: number): string {
-  const rowOf = (name: string): Rows =>
-    parser.commands
-      .filter((each) => each.name() === name)
-      .map((each) => [name, each.summary() || each.description()])
-  const all = parser.commands.map((each) => each.name()).join(' ')
-  const groups = Object.entries(HELP_GROUPS[pathOf(parser)] ?? { Commands: all })
-  const lists = groups.map(([title, names]) => list(title, names.split(' ').flatMap(rowOf), columns))
+  const rowOf = (each: Parser) => [each.name(), each.summary() || each.description()] as const
+  const groups = groupsOf(parser) ?? [['Commands', parser.commands] as const]
+  const lists = groups.map(([title, commands]) => list(title, commands.map(rowOf), columns))
   if (parser.parent !== null) return lists.join('\n')
   return [list('Every day', DAILY, columns), `Common tasks:\n${exampleText(TASKS, columns)}`, ...lists].join(
     '\n',
@@ -126,13 +114,15 @@ export function commandLists(parser: Parser, columns: number): string {
 /** Returns the help for an incomplete command line, such as `godwit` alone. It fits on one screen. */
 export function overview(parser: Parser, columns: number): string {
   const path = pathOf(parser)
-  const groups = HELP_GROUPS[path]
+  const groups = groupsOf(parser)?.map(
+    ([title, commands]) => [title, commands.map((each) => each.name()).join(' ')] as const,
+  )
   const lists =
     groups === undefined
       ? [commandLists(parser, columns)]
       : [
           ...(parser.parent === null ? [list('Every day', DAILY, columns)] : []),
-          list('All commands', Object.entries(groups), columns),
+          list('All commands', groups, columns),
         ]
   const title = parser.parent === null ? [] : [`${parser.description()}\n`]
   return [...title, ...lists, `Usage: ${path} COMMAND; --help explains each\n`].join('\n')

@@ -14,7 +14,7 @@ import {
   placeholder,
 } from './command.ts'
 import type { Io, Values } from './invocation.ts'
-import { COMMANDS, NOUN_ALIASES, NOUNS } from './commands.ts'
+import { COMMANDS, NOUNS } from './commands.ts'
 import { envelopeOf, printError, usage } from './failures.ts'
 import { askUntilTimeout } from './waits/long-request.ts'
 import { Session } from './session.ts'
@@ -133,7 +133,7 @@ async function perform(session: Session, command: Command, program: Parser): Pro
     if (!isAtTerminal(session) && !session.has('yes')) session.warn([risk])
     if (!(await agreed(session, `${risk} ${question}`))) return 1
   }
-  const ending = session.isForPerson ? (await import('./output/endings.ts')).ENDINGS[command.name] : undefined
+  const ending = session.isForPerson ? command.ending : undefined
   if (command.destroys?.question !== undefined) {
     const { confirmedByRow } = await import('./input/confirmation.ts')
     if (!(await confirmedByRow(session, command))) return 1
@@ -258,8 +258,8 @@ function parentOf(program: Parser, name: string): Parser {
     const path = words.slice(0, at + 1).join(' ')
     const made = parent
       .command(word)
-      .description(NOUNS[path] ?? path)
-      .aliases([...(NOUN_ALIASES[path] ?? [])])
+      .description(NOUNS[path]?.summary ?? path)
+      .aliases([...(NOUNS[path]?.aliases ?? [])])
       .helpCommand(false)
     guard(made)
     return made
@@ -335,7 +335,7 @@ function sessionOf(io: Io, command: Command, parser: Parser): Session {
   const names = takesRest(command) ? list : [...new Set(list)]
   const named = [...CONFIG_KEYS.map(({ flag }) => flag), 'config']
   const flags: Flags = Object.fromEntries(named.map((flag) => [flag, values[camel(flag)]]))
-  return new Session({ io, words, names, values, flags }, command.timeout ?? TIMEOUT)
+  return new Session({ io, words, names, values, flags, views: command.views }, command.timeout ?? TIMEOUT)
 }
 
 const takesRest = ({ arguments: rows }: Command): boolean => rows?.at(-1)?.rest === true

@@ -21,6 +21,7 @@ import type { Read } from '../base/config/config.ts'
 import type { Answer, Method } from '../rpc/operations.ts'
 import { Wait } from './waits/wait.ts'
 import { answerWithCauses, failureWithCauses } from '../features/older-peers/received.ts'
+import type { Views } from './columns/column.ts'
 
 /** The longest delay that setTimeout supports. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1
@@ -49,12 +50,18 @@ export type Typed = {
   readonly values: Values
   /** Configuration flags, for node/base/config/config.ts. */
   readonly flags: Flags
+  /** The views in the command's row. */
+  readonly views?: Views | undefined
 }
 
 /** Makes the last line from the answer that a pipe would get. It returns undefined if the command has only read. */
 export type Sentence<T> = (answer: T, session: Session) => string | undefined
 
-/** How a command ends at a terminal. output/endings.ts has the ending of each command. */
+/**
+ * How a command ends at a terminal: with a line that says what has happened. Some last lines are the same for all
+ * commands: those of a dry run and of a partial success (`endWith`), of a job (commands/job.ts), and of a queued
+ * command (queue.ts).
+ */
 export type Ending = {
   /** The sentence is not made in a dry run, which shows the answer instead. */
   readonly sentence?: Sentence<never>
@@ -97,6 +104,7 @@ export class Session implements Typed {
   readonly names: readonly string[]
   readonly values: Values
   readonly flags: Flags
+  readonly views: Views | undefined
   readonly output: Output
   /** Whether the output is a table for people. */
   readonly isText: boolean
@@ -114,12 +122,18 @@ export class Session implements Typed {
   /** The host that was woken for each VM, so that the same host is not woken twice. */
   readonly #woken = new Map<string, string>()
 
-  constructor({ io, words, names, values, flags }: Typed, timeout: string, shared?: Shared, sink?: Sink) {
+  constructor(
+    { io, words, names, values, flags, views }: Typed,
+    timeout: string,
+    shared?: Shared,
+    sink?: Sink,
+  ) {
     this.io = io
     this.words = words
     this.names = names
     this.values = values
     this.flags = flags
+    this.views = views
     this.output = outputOf(io, values)
     this.isText = ['table', 'wide'].includes(this.output.format)
     this.isForPerson = io.stdoutTty && this.isText
@@ -139,17 +153,17 @@ export class Session implements Typed {
 
   /** Returns a session that runs the same command for one of its names. */
   each(argument: string, name: string, sink: Sink): Session {
-    const { io, names, values, flags } = this
+    const { io, names, values, flags, views } = this
     const words = { ...this.words, [argument]: name }
-    return new Session({ io, words, names, values, flags }, this.#timeout, this.#shared, sink)
+    return new Session({ io, words, names, values, flags, views }, this.#timeout, this.#shared, sink)
   }
 
   /** Returns a session for the same command at the peer of another login. The caller closes that session. */
   async inMesh(login: string, peer = ''): Promise<Session> {
     const { throughLogin } = await import('./logins.ts')
     const env = throughLogin({ ...this.io.env, GODWIT_MESH: login, GODWIT_PEER: peer })
-    const { words, names, values, flags } = this
-    return new Session({ io: { ...this.io, env }, words, names, values, flags }, this.#timeout)
+    const { words, names, values, flags, views } = this
+    return new Session({ io: { ...this.io, env }, words, names, values, flags, views }, this.#timeout)
   }
 
   /** Name of the connected peer; empty before the connection. */
@@ -297,7 +311,7 @@ export class Session implements Typed {
     const whole = envelope(kind, value, asOf)
     let shown: Envelope = whole
     if (whole.items !== undefined) {
-      const page = await select(kind, whole.items, this.selection())
+      const page = await select(kind, whole.items, this.selection(), this.views)
       shown = {
         ...envelope(kind, page.items, asOf),
         ...(page.nextPageToken && { nextPageToken: page.nextPageToken }),
@@ -308,7 +322,7 @@ export class Session implements Typed {
       if (page.items.length === 0 && output.format === 'table' && !isConcluded) this.note('none')
     }
     shown = { ...shown, warnings: [...shown.warnings, ...warnings] }
-    this.io.out(await render(shown, { ...output, nowMs: this.io.nowMs() }))
+    this.io.out(await render(shown, { ...output, nowMs: this.io.nowMs(), views: this.views }))
     for (const warning of shown.warnings) this.note(`warning: ${warning}`)
   }
 

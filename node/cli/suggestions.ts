@@ -5,9 +5,9 @@
 import type { Command as Parser } from 'commander'
 import { nearest } from '../base/config/yaml.ts'
 import { type Command, GLOBAL_OPTIONS, longOf, optionsOf } from './command.ts'
-import { COMMANDS, NOUN_ALIASES } from './commands.ts'
-import { COMMAND_GUESSES, FLAG_GUESSES, type Guesses, WITHOUT_VERB, WORD_GUESSES } from './guesses.ts'
-import { HELP_GROUPS, pathOf } from './help.ts'
+import { COMMANDS, NOUNS } from './commands.ts'
+import { COMMAND_GUESSES, FLAG_GUESSES, type Guesses, WORD_GUESSES } from './guesses.ts'
+import { groupsOf, nameOf, pathOf } from './help.ts'
 
 type Advice = { readonly why: string; readonly next: string }
 
@@ -37,7 +37,7 @@ export function adviceFor(parser: Parser, { code, message }: { code: string; mes
 export function unknownCommand(parser: Parser, words: readonly string[]): Advice {
   const parent = nameOf(parser)
   const meant = commandsMeant(parent, words)
-  const isShort = HELP_GROUPS[pathOf(parser)] === undefined
+  const isShort = groupsOf(parser) === undefined
   const verbs = isShort ? ` (${parser.commands.map((each) => each.name()).join(', ')})` : ''
   return {
     why: `${pathOf(parser)} has no command ${words[0]?.slice(0, WORD_LENGTH_MAX)}${question(meant) || verbs}`,
@@ -55,7 +55,7 @@ function commandsMeant(parent: string, [word = '', ...rest]: readonly string[]):
     parent === '' ? translated('vm', word) : [],
     COMMANDS.map(({ name }) => name).filter((name) => parent === '' && name.endsWith(` ${word}`)),
     typo === undefined ? [] : translated(parent, typo),
-    [WITHOUT_VERB[parent] ?? []].flat(),
+    [NOUNS[parent]?.withoutVerb ?? []].flat(),
   )
   // After a noun, the verb is translated too: `cluster evacuate` becomes `peer drain --move-vms`.
   const [noun] = meant
@@ -80,7 +80,7 @@ function wordsAfter(parent: string): Map<string, string> {
     if (parent !== '' && !name.startsWith(`${parent} `)) continue
     const word = firstWord(name.slice(parent.length).trim())
     const path = joined(parent, word)
-    for (const each of [word, ...((path === name ? aliases : NOUN_ALIASES[path]) ?? [])])
+    for (const each of [word, ...((path === name ? aliases : NOUNS[path]?.aliases) ?? [])])
       known.set(each, word)
   }
   return known
@@ -141,5 +141,4 @@ const firstFilled = (...lists: string[][]): string[] => lists.find((list) => lis
 const firstWord = (line: string): string => line.split(' ')[0] ?? ''
 const helpOf = (line: string): string => joined('godwit', line.replace(/ --.*/, ''), '--help')
 const joined = (...words: string[]): string => words.filter(Boolean).join(' ')
-const nameOf = (parser: Parser): string => pathOf(parser).replace(/^godwit ?/, '')
 const stemOf = (flag: string): string => flag.replaceAll(/^-+|\d+$/g, '')

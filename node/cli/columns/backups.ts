@@ -25,7 +25,6 @@ export const BACKUPS: Views = {
     ...backup,
     columns: [...backup.columns, ...view<{ repository: string }>('repository', ['repository']).columns],
   },
-  'backup-disconnection': view<{ place: string }>('place', ['place']),
   'backup-rule': view<BackupRule & { readonly vm: string }>('to', [
     'vm',
     'to',

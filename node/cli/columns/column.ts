@@ -119,3 +119,7 @@ export const rtt = shownAs((ms: number) => `${ms.toFixed(1)} ms`, { right: true 
 export const list = (texts: readonly string[]): string => texts.join(',')
 
 export const fullName = ({ name, site }: { name: string; site: string }): string => `${site}/${name}`
+
+/** Returns the host of a VM as `site/name`. An answer may lack the site. */
+export const hostOf = ({ host, site }: { host: string; site?: string | undefined }): string =>
+  site === undefined ? host : `${site}/${host}`

@@ -42,7 +42,9 @@ const VIEWS: Views = {
   ...LOADS,
 }
 
-export const viewOf = (kind: string): View => VIEWS[kind] ?? { columns: [], name: String }
+/** @param own The views in the row of the command that prints the answer. */
+export const viewOf = (kind: string, own?: Views): View =>
+  own?.[kind] ?? VIEWS[kind] ?? { columns: [], name: String }
 
 /** Identifies an item of a list. */
 export const identity = (view: View, item: unknown): string =>

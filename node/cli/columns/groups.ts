@@ -2,17 +2,9 @@
 import { humanBytes } from '../../../protocols/amounts.ts'
 import { printGeneration } from '../../../protocols/epoch.ts'
 import type { Succession } from '../../cluster/data-folder/successor/first-logs.ts'
-import type { Answer } from '../../rpc/operations.ts'
 import type { RecoveryKeyView } from '../../rpc/operations/recovery-key.ts'
 import type { Begun } from '../../cluster/data-folder/offline.ts'
-import type {
-  CutView,
-  GroupView,
-  HealthView,
-  SnapshotView,
-  StatusView,
-  TransferView,
-} from '../../rpc/views.ts'
+import type { CutView, GroupView, HealthView, SnapshotView, StatusView } from '../../rpc/views.ts'
 import { describeClock } from '../../base/clock-difference.ts'
 import { humanAge, humanDuration } from '../output/human.ts'
 import {
@@ -167,9 +159,7 @@ export const GROUPS: Views = {
     'by',
   ]),
   'recovery-key': view<RecoveryKeyView>('fingerprint', ['fingerprint', 'key', 'by', 'at']),
-  'peer-address': view<Answer<'peer.address'>>('peer', ['peer', 'address', 'answers']),
   succession: view<Succession>('peer', ['mesh', 'site', 'peer']),
-  'raft-transfer': view<TransferView>('to', ['group', 'from', 'to', 'term']),
   'raft-snapshot': view<SnapshotView>('path', [
     'group',
     'index',

@@ -124,8 +124,6 @@ export const IMAGES: Views = {
     yesNo('copying', (v) => v.copying === true),
     { key: 'why', value: (v) => v.reasons.join('; ') },
   ]),
-  'image-unpublished': view<Answer<'image.unpublish'>>('name', ['name', 'id']),
-  'image-renamed': view<Answer<'image.rename'>>('name', ['before', 'name', shortId('id', (v) => v.id)]),
   'image-removed': view<Answer<'image.remove'>>('name', [
     'name',
     shortId('id', (v) => v.id),

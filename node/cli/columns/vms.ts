@@ -12,6 +12,7 @@ import { humanDuration, humanRange } from '../output/human.ts'
 import {
   bytes,
   fullName,
+  hostOf,
   list,
   mark,
   MIB,
@@ -196,14 +197,9 @@ export const VMS: Views = {
     }),
   ),
   'user-data': view<{ userData: string }>('userData', [{ key: 'user-data', value: (v) => v.userData }]),
-  'vm-sealed': view<Answer<'vm.seal'>>('name', ['name', { key: 'sites', value: (v) => list(v.sites) }]),
   'vm-placement': view<Answer<'vm.create'>>('name', [
     'name',
-    {
-      key: 'host',
-      value: (v) => v.host,
-      text: (v) => (v.site === undefined ? v.host : `${v.site}/${v.host}`),
-    },
+    { key: 'host', value: (v) => v.host, text: hostOf },
     'epoch',
     'id',
   ]),

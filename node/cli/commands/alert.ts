@@ -13,6 +13,7 @@ import { PARTIAL } from '../failures.ts'
 
 export const ALERT_TEST: Command = {
   name: 'alert test',
+  guesses: ['mail', 'email', 'notify', 'notification', 'alert add', 'alert create', 'alert set'],
   summary: 'Send a test alert to each target, and show whether it arrived',
   about:
     'For alerts by mail, add `alerts: { mailTo: [ops@example.org], mailServer: "smtp://USER:PASSWORD@HOST" }` to ' +

@@ -3,7 +3,7 @@ import { siteIdOfVm } from '../../../protocols/ids.ts'
 import { DEFAULT_BACKUP_KEEP, storedSpan } from '../../vm/protection.ts'
 import { specChangesFor } from '../../vm/rule-changes.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
-import type { ArgumentRow, Command, OptionRow } from '../command.ts'
+import { type ArgumentRow, below, type Command, instead, type OptionRow, OWN } from '../command.ts'
 import { keyFileOf } from '../credentials/key-file.ts'
 import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
 import { follow } from '../waits/job.ts'
@@ -19,6 +19,8 @@ import { checkKeep, refuseMisreadKeep } from './keep-flag.ts'
 import { CHOICE_OPTIONS, choiceOf, restore } from './vm-restore.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
 import { confirmedRule } from '../losses.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { view } from '../columns/column.ts'
 
 /** The most VMs that an error message lists. */
 const CHOICES_MAX = 8
@@ -35,6 +37,8 @@ const CHECK: OptionRow = {
 export const BACKUP_COMMANDS: readonly Command[] = [
   {
     name: 'vm backup',
+    group: 'Protect',
+    guesses: ['vzdump', 'backup create', 'backup add', 'backup init', 'backup run', 'backup schedule'],
     summary: 'Write a backup of VMs to a folder or a bucket, now or regularly',
     about:
       'Only what the place lacks is written. The first backup prints a key: keep it outside the mesh. ' +
@@ -74,11 +78,16 @@ export const BACKUP_COMMANDS: readonly Command[] = [
         'each night, and try it each week',
       ],
     ],
+    ending: below((_, session) => {
+      const backups = `backups of ${session.word('vm')} to ${session.text('to')} are scheduled`
+      return session.has('off') ? `no more ${backups}` : `${backups} every ${session.text('every')}`
+    }),
     timeout: '24h',
     run: backUp,
   },
   {
     name: 'backup list',
+    guesses: ['snapshots', 'backup snapshots'],
     summary: 'List the backups that vm backup has written',
     arguments: [
       { ...PLACE, summary: `${WHERE}; without it, all that this peer has used`, optional: true },
@@ -95,6 +104,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
   },
   {
     name: 'backup restore',
+    guesses: ['qmrestore', 'vm restore --from'],
     summary: 'Bring a VM back from a backup, or all that are gone',
     about:
       'A VM that the mesh has goes back as with vm restore. Any other is created at its site with its name, its MAC addresses and its instance id, ' +
@@ -119,21 +129,25 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       ['backup restore /mnt/usb web --key-file backup.key', 'the newest, also in a new mesh'],
       ['backup restore /mnt/usb --all', 'all VMs that are gone, each at its site'],
     ],
+    ending: OWN,
     timeout: '24h',
     run: restoreBackup,
   },
   BACKUP_FILES,
   {
     name: 'backup verify',
+    guesses: ['backup check'],
     summary: 'Read backups in full, and check them',
     arguments: [PLACE, ANY_VM],
     options: [...ACCESS, DETACH],
     examples: [['backup verify /mnt/usb', 'all of them']],
+    ending: OWN,
     timeout: '24h',
     run: (session) => inRepository(session, 'backup.verify', {}),
   },
   {
     name: 'backup prune',
+    guesses: ['forget', 'backup forget', 'backup delete', 'backup rm'],
     summary: 'Delete old backups, and free their space',
     about:
       "Ages count back from each VM's newest backup. That one and snapshots are deleted only with --point. " +
@@ -151,6 +165,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     ],
     destroys: { what: 'with --keep or --point, backups', question: pruneQuestion },
     examples: [['backup prune /mnt/usb --keep 7d,4w,6mo --dry-run', 'what this rule would delete']],
+    ending: OWN,
     timeout: '24h',
     async run(session) {
       const keep = session.text('keep')
@@ -168,6 +183,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     examples: [
       ['backup drill /mnt/usb db --check pg_isready', 'whether the database of the newest comes up'],
     ],
+    ending: OWN,
     timeout: '24h',
     run: (session) =>
       inRepository(session, 'backup.drill', { ...choiceOf(session), check: session.text('check') }),
@@ -191,11 +207,16 @@ export const BACKUP_COMMANDS: readonly Command[] = [
   },
   {
     name: 'backup disconnect',
+    guesses: ['backup close', 'backup detach'],
     summary: 'Stop listing a backup repository that is gone or no longer used',
     about:
       'No backup is deleted, and this peer keeps the key and the credentials. The next command that opens the repository lists it again.',
     arguments: [PLACE],
     examples: [['backup disconnect /mnt/usb', 'after its disk was retired']],
+    views: { 'backup-disconnection': view<Answer<'backup.disconnect'>>('place', ['place']) },
+    ending: instead<Answer<'backup.disconnect'>>(
+      ({ place }) => `${place} is no longer listed; no backup was deleted, and this peer keeps the key`,
+    ),
     timeout: '2m',
     async run(session) {
       const path = placeOf(session, session.word('place'))

@@ -1,6 +1,7 @@
 /** `plan`, `rebalance` and the `policy` commands. Their implementation is loaded when one of them runs. */
-import type { Command } from '../command.ts'
+import { type Command, OWN } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
+import type { Ending } from '../session.ts'
 import { DETACH } from './job.ts'
 
 const SITE = {
@@ -25,9 +26,12 @@ const WISHES = [
   { flags: '--max-moves <count>', summary: 'plan no more moves than this' },
 ] as const
 
+const POLICY: Ending = { otherwise: 'the policy is in force' }
+
 export const BALANCE_COMMANDS: readonly Command[] = [
   {
     name: 'plan',
+    group: 'Room and placement',
     summary: "Show the steps that a site's policy asks for, and what they cannot mend",
     about:
       'It changes nothing. Each step has its reason, its gain, and roughly the bytes that it would send.',
@@ -53,6 +57,7 @@ export const BALANCE_COMMANDS: readonly Command[] = [
   },
   {
     name: 'rebalance',
+    group: 'Room and placement',
     summary: 'Carry out the steps that godwit plan shows, as a job',
     about:
       'If nothing needs mending and a host is empty, it spreads the VMs as --even does, unless the policy lets hosts sleep. ' +
@@ -70,6 +75,7 @@ export const BALANCE_COMMANDS: readonly Command[] = [
       ['rebalance', 'mend what is wrong, or fill a new host'],
       ['rebalance --even --max-moves 3 --dry-run', 'the three moves that even the hosts out most'],
     ],
+    ending: OWN,
     timeout: '12h',
     run: async (session) => (await import('../rebalance.ts')).rebalance(session),
   },
@@ -96,6 +102,7 @@ export const BALANCE_COMMANDS: readonly Command[] = [
       ['policy apply policy.yaml', 'at the site of this peer'],
       ['policy apply policy.yaml --dry-run', 'check the file, and show what it changes'],
     ],
+    ending: POLICY,
     timeout: '10s',
     run: async (session) => (await import('../policy.ts')).apply(session),
   },
@@ -111,6 +118,7 @@ export const BALANCE_COMMANDS: readonly Command[] = [
       ['policy rollback', 'to the version before'],
       ['policy rollback 0', 'to the defaults'],
     ],
+    ending: POLICY,
     timeout: '10s',
     run: async (session) => (await import('../policy.ts')).rollback(session),
   },

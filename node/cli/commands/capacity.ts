@@ -4,6 +4,7 @@ import { PARTIAL, usage } from '../failures.ts'
 
 export const CAPACITY: Command = {
   name: 'capacity',
+  group: 'Room and placement',
   summary:
     'Show when each site runs out of memory or disk, and which VMs are idle, of the wrong size or unusual',
   about:

@@ -9,6 +9,7 @@ import { usage } from '../failures.ts'
 
 export const DOCTOR: Command = {
   name: 'doctor',
+  group: 'Watch',
   worksOn: 'the host that it checks',
   summary: 'Check this host and its peer, and say what to do about each problem',
   about:

@@ -12,6 +12,7 @@ const LEVELS = ['debug', 'info', 'warn', 'error'] as const
 export const EVENT_COMMANDS: readonly Command[] = [
   {
     name: 'events',
+    group: 'Watch',
     summary: 'Show what happened to VMs, peers and groups, and why',
     about:
       'The newest come last. Times are by the clock of the peer that reports the event. docs/reference/events.md lists all events.',

@@ -1,6 +1,6 @@
 /** Commands for files that describe VMs, networks, policies, projects and fleets. What they do is in node/cli/files/. */
 import { jsonText } from '../../base/text.ts'
-import type { Command, OptionRow } from '../command.ts'
+import { type Command, type OptionRow, OWN } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 
@@ -28,6 +28,7 @@ const FILES: readonly OptionRow[] = [
 export const FILE_COMMANDS: readonly Command[] = [
   {
     name: 'diff',
+    group: 'Roll out from files',
     summary: 'Show what apply would change, and what was changed by hand',
     about: 'It changes nothing, and reads no secret.',
     options: [
@@ -43,6 +44,7 @@ export const FILE_COMMANDS: readonly Command[] = [
   },
   {
     name: 'apply',
+    group: 'Roll out from files',
     summary: 'Create and change VMs, networks, policies, projects and fleets from files',
     about:
       'All files are checked before anything changes. It deletes no VM and no disk, and keeps what was changed by hand at a VM.',
@@ -64,11 +66,13 @@ export const FILE_COMMANDS: readonly Command[] = [
       ['apply -f shops', 'all files of a folder'],
       ['apply -f shops --prune', 'after rows were removed from a table'],
     ],
+    ending: OWN,
     timeout: '10m',
     run: async (session) => (await import('../files/apply.ts')).apply(session),
   },
   {
     name: 'schema',
+    group: 'Roll out from files',
     isLocal: true,
     summary: 'Print the JSON Schema of the files for apply, or of the client library',
     about:

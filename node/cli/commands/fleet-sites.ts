@@ -1,14 +1,18 @@
 /** Commands for a fleet at one site. If they are run at that site, they work even while the site is cut off. */
 import type { Params } from '../../rpc/operations.ts'
-import type { Command } from '../command.ts'
+import { below, type Command } from '../command.ts'
 import { DRY_RUN, YES } from '../input/confirmation.ts'
-import type { Session } from '../session.ts'
+import type { Ending, Session } from '../session.ts'
 import { FLEET, steer } from './rollouts.ts'
 
 type Order = Params<'fleet.order'>['order']
 
 const SITE = { flags: '--site <site>', summary: "the site; default: this peer's", complete: 'site' } as const
 const ORDER = { arguments: [FLEET], options: [SITE, DRY_RUN], timeout: '1m' } as const
+
+/** Returns the ending of a fleet command for one site. `fleet resume` without --site prints its own last line. */
+const fleetAtSite = (done: string): Ending =>
+  below<{ name: string; site?: string }>(({ name, site }) => site && `fleet ${name} ${done} at ${site}`)
 
 export const FLEET_SITE_COMMANDS: readonly Command[] = [
   {
@@ -27,6 +31,7 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
     name: 'fleet hold',
     summary: 'Keep a site as it is, until `fleet resume --site`',
     examples: [['fleet hold till --site shop-17', 'during stocktaking; rollouts go on without it']],
+    ending: fleetAtSite('is held'),
     run: (session) => order(session, 'hold'),
   },
   {
@@ -38,6 +43,7 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
       DRY_RUN,
     ],
     examples: [['fleet resume till --site shop-17', 'it takes the current revision in its next hours']],
+    ending: fleetAtSite('is no longer held'),
     run: (session) =>
       session.text('site') === undefined ? steer(session, 'resume') : order(session, 'resume'),
   },
@@ -52,6 +58,7 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
       question: () => 'Drop what was changed at the site?',
     },
     examples: [['fleet reset till --site shop-17 --yes', 'the files win; the journal keeps both values']],
+    ending: fleetAtSite('was reset'),
     run: (session) => order(session, 'reset'),
   },
   {
@@ -66,6 +73,7 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
       question: () => 'Let the fleet replace the system disks of the VM?',
     },
     examples: [['fleet adopt till --site shop-17 --yes', 'its data disks stay']],
+    ending: fleetAtSite('has adopted its VMs'),
     run: (session) => order(session, 'adopt'),
   },
   {
@@ -76,6 +84,7 @@ export const FLEET_SITE_COMMANDS: readonly Command[] = [
     examples: [
       ['fleet release till --site shop-17', 'they run on, get no updates, and may move to other sites'],
     ],
+    ending: fleetAtSite('has released its VMs'),
     run: (session) => order(session, 'release'),
   },
 ]

@@ -3,8 +3,9 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { COPIES_MAX } from '../../../protocols/limits.ts'
 import type { Command } from '../command.ts'
 import { PARTIAL, usage } from '../failures.ts'
-import { copiesText } from '../output/copies-text.ts'
 import type { Session } from '../session.ts'
+import { listed } from '../../base/text.ts'
+import type { CopiesView } from '../../rpc/views.ts'
 
 /** The default of --timeout with --copies, which allows for a large image and a slow link. */
 const COPY_MS = 12 * 3_600_000
@@ -60,4 +61,10 @@ export async function pinCopies(session: Session, copies: number): Promise<numbe
     dryRun ? 'too few hosts can take a copy now' : 'the missing copies are made once a host can take them',
   ])
   return PARTIAL
+}
+
+/** Says how many copies a pinned image has, and where. */
+export function copiesText({ copies, keepers, name }: CopiesView): string {
+  const where = keepers.length === 0 ? '' : `, on ${listed(keepers)}`
+  return `image ${name} has ${keepers.length} of ${copies} ${copies === 1 ? 'copy' : 'copies'}${where}`
 }

@@ -2,7 +2,7 @@
 import { mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Command } from '../command.ts'
+import { type Command, OWN } from '../command.ts'
 import { readByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { JOB_TIMEOUT, start } from './job.ts'
@@ -26,6 +26,7 @@ export const IMAGE_KERNEL: Command = {
     ['image kernel', 'the first one, or a newer one'],
     ['image kernel --arch arm64', 'for arm64, on any machine'],
   ],
+  ending: OWN,
   timeout: JOB_TIMEOUT,
   run: makeKernel,
 }

@@ -1,21 +1,29 @@
 /** Commands that keep images on a peer, delete unused ones, or show what uses its disk space. */
 import { humanBytes } from '../../../protocols/amounts.ts'
-import type { PruneItem } from '../../rpc/views.ts'
-import type { Command } from '../command.ts'
+import type { CopiesView, PruneItem } from '../../rpc/views.ts'
+import { type Command, instead, OWN } from '../command.ts'
 import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { IMAGE } from './arguments.ts'
-import { IMAGE_COPIES_COMMAND, pinCopies } from './image-copies.ts'
+import { copiesText, IMAGE_COPIES_COMMAND, pinCopies } from './image-copies.ts'
 import { watch } from '../output/watch.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 const PEER = {
   flags: '--peer <peer>',
   summary: 'another peer than this one',
   complete: 'peer',
 } as const
+
+const PINNED = instead<Answer<'image.pin'> | CopiesView>((answer) => {
+  if ('copies' in answer) return copiesText(answer)
+  const { image, name, peer, pinned, released } = answer
+  if (released !== undefined) return `image ${name} is no longer pinned, and its copies may be pruned`
+  return `image ${name || image} is ${pinned ? 'pinned' : 'not pinned'} on ${peer}`
+})
 
 export const IMAGE_PIN_COMMANDS: readonly Command[] = [
   {
@@ -35,6 +43,7 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
       ['image pin debian-13 --peer heron', 'keep it on heron'],
       ['image pin debian-13 --copies 3', 'keep it on three hosts'],
     ],
+    ending: PINNED,
     timeout: '30s',
     run(session) {
       const copies = session.count('copies')
@@ -49,6 +58,7 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
     arguments: [IMAGE],
     options: [PEER],
     examples: [['image unpin debian-13', 'remove the pin from this peer']],
+    ending: PINNED,
     timeout: '30s',
     run: (session) => pin(session, true),
   },
@@ -83,6 +93,7 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
       ['image kept --delete web', 'the disks that VM web has left here, after a question'],
       ['image kept --delete web db --yes', 'without a question, for scripts'],
     ],
+    ending: OWN,
     lists: true,
     timeout: '30s',
     run: kept,
@@ -100,11 +111,13 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
       ['image prune --dry-run', 'show what would be deleted, and what stays and why'],
       ['image prune --yes', 'without a question, for scripts'],
     ],
+    ending: OWN,
     timeout: '2h',
     run: prune,
   },
   {
     name: 'df',
+    group: 'Room and placement',
     summary: "Show what takes the room of a host's disks, and what would free it",
     about:
       'The rows of a pool add up to the size of its file system. Data that a disk shares with recovery points and images counts ' +

@@ -1,6 +1,6 @@
 /** `image pull` and `image locations`. */
 import { bwlimitFlag, bwlimitOf } from '../input/bwlimit.ts'
-import type { Command } from '../command.ts'
+import { type Command, OWN } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT, start } from './job.ts'
@@ -38,6 +38,7 @@ export const IMAGE_PULL: Command = {
       'from two peers, returning the id of the job at once',
     ],
   ],
+  ending: OWN,
   timeout: JOB_TIMEOUT,
   run: (session) => {
     const params = { name: session.word('image'), from: listed(session.text('from')) }

@@ -1,10 +1,12 @@
 /** `image publish` and `image unpublish`. */
 import { resolve } from 'node:path'
-import type { Command } from '../command.ts'
+import { type Command, instead, OWN } from '../command.ts'
 import { usage } from '../failures.ts'
 import { writtenByPeer } from '../named-files.ts'
 import { DETACH, JOB_TIMEOUT, start } from './job.ts'
 import { IMAGE } from './arguments.ts'
+import { view } from '../columns/column.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 export const IMAGE_PUBLISH: readonly Command[] = [
   {
@@ -38,6 +40,7 @@ export const IMAGE_PUBLISH: readonly Command[] = [
         'announce it to a tracker',
       ],
     ],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: (session) => {
       const file = session.text('torrent')
@@ -59,6 +62,8 @@ export const IMAGE_PUBLISH: readonly Command[] = [
     summary: 'Stop publishing an image',
     arguments: [IMAGE],
     examples: [['image unpublish debian-13', 'BitTorrent clients cannot download it any more']],
+    views: { 'image-unpublished': view<Answer<'image.unpublish'>>('name', ['name', 'id']) },
+    ending: instead<Answer<'image.unpublish'>>(({ name }) => `image ${name} is no longer published`),
     timeout: '30s',
     method: 'image.unpublish',
     kind: 'image-unpublished',

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { isAbsolute, resolve } from 'node:path'
 import { EXPORT_FORMATS, IMAGE_FORMATS } from '../../../storage/images/image-reader.ts'
 import { bwlimitFlag, bwlimitOf } from '../input/bwlimit.ts'
-import type { Command } from '../command.ts'
+import { type Command, OWN } from '../command.ts'
 import { usage } from '../failures.ts'
 import { confirmed } from '../input/confirmation.ts'
 import { readByPeer, writtenByPeer } from '../named-files.ts'
@@ -21,6 +21,7 @@ import { IMAGE_KERNEL } from './image-kernel.ts'
 export const IMAGE_COMMANDS: readonly Command[] = [
   {
     name: 'image import',
+    guesses: ['pull', 'load', 'iso', 'image add', 'image load', 'image upload', 'image download'],
     summary: 'Import a disk or a container from a file, a device, a registry, a torrent or a web server',
     about:
       'Takes raw, qcow2, VMDK, VDI, VHD and VHDX, also compressed, in a tar archive or an OVA. A mounted device and a disk in use by a ' +
@@ -81,6 +82,7 @@ export const IMAGE_COMMANDS: readonly Command[] = [
       ['image import data ./data.raw --detach', 'returning the id of the job at once'],
       ["image import old 'nbd+unix:///?socket=/run/old.sock'", 'from an NBD server'],
     ],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: importImage,
   },
@@ -105,6 +107,7 @@ export const IMAGE_COMMANDS: readonly Command[] = [
   {
     name: 'image list',
     aliases: ['ls'],
+    guesses: ['images'],
     summary: 'List the images of this site',
     examples: [['image list -o wide', 'with the parts that this peer has']],
     lists: true,
@@ -143,6 +146,7 @@ export const IMAGE_COMMANDS: readonly Command[] = [
       ['image export debian-13 ./debian-13.qcow2 --format qcow2', 'for other programs'],
       ['image export debian-13 - | gzip > debian-13.raw.gz', 'to another command'],
     ],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: exportImage,
   },
@@ -152,6 +156,7 @@ export const IMAGE_COMMANDS: readonly Command[] = [
     arguments: [IMAGE],
     options: [DETACH],
     examples: [['image verify debian-13', 'read all of it and compare the checksums']],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: (session) => start(session, 'image.verify', { name: session.word('image') }),
   },

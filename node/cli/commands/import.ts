@@ -3,6 +3,7 @@ import type { Command } from '../command.ts'
 
 export const IMPORT: Command = {
   name: 'import',
+  group: 'Roll out from files',
   isLocal: true,
   summary: 'Print the specs of containers for a Compose file',
   about:

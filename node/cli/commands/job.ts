@@ -2,7 +2,7 @@
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead, OWN } from '../command.ts'
 import { unlessOlder, usage } from '../failures.ts'
 import { follow, type FollowTerms, type JobEnd } from '../waits/job.ts'
 import { durationOf, type Session } from '../session.ts'
@@ -60,6 +60,7 @@ export const JOB_COMMANDS: readonly Command[] = [
       ['job watch 01JD000000000000000000JOB1', 'with the exit status of the job'],
       ['job watch web', 'the move of VM web'],
     ],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: async (session) => finish(session, await idOf(session, session.word('job'))),
   },
@@ -82,6 +83,7 @@ export const JOB_COMMANDS: readonly Command[] = [
         'the destination of this move is lost for good',
       ],
     ],
+    ending: instead<JobView>(({ id, state }) => `job ${id} ${state === 'failed' ? 'has' : 'is'} ${state}`),
     timeout: '1m',
     about:
       'Waits until the job has ended, and fails if it was done first. Of a drain or a batch, the VMs that have moved stay. ' +

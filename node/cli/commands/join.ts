@@ -6,7 +6,7 @@ import type { Read } from '../../base/config/config.ts'
 import type { Flags } from '../../base/config/config-keys.ts'
 import type { Join } from '../../cluster/data-folder/init.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
 import { isAtTerminal, isYes } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
@@ -23,6 +23,7 @@ export const NEW_FOLDER = 'the data folder of a new peer'
 
 export const INIT: Command = {
   name: 'init',
+  group: 'Hosts and sites',
   worksOn: NEW_FOLDER,
   summary: 'Create a mesh with this peer as its first',
   about: `Prepares the data folder and exits. \`godwit up\` runs the peer. ${KEEPS}`,
@@ -34,6 +35,9 @@ export const INIT: Command = {
     ['init --site harbour', 'create a mesh whose first site is harbour'],
     ['init --site harbour --name crane --data-dir /srv/godwit', 'with a name and a data folder'],
   ],
+  ending: instead<{ peer: string; site: string }>(
+    ({ peer, site }) => `a new mesh was created, with ${site}/${peer} as its first peer`,
+  ),
   async run(session) {
     const site =
       session.text('site') ??
@@ -52,6 +56,7 @@ export const INIT: Command = {
 
 export const JOIN: Command = {
   name: 'join',
+  group: 'Hosts and sites',
   worksOn: NEW_FOLDER,
   summary: 'Join a mesh with this peer',
   about:
@@ -70,6 +75,7 @@ export const JOIN: Command = {
     ['join --site hill --token-file /run/godwit-token', 'with the token in a file'],
     ['join --site hill --witness < token', 'as the third vote of a site with two hosts; it runs no VMs'],
   ],
+  ending: instead<{ peer: string; site: string }>(({ peer, site }) => `${site}/${peer} has joined the mesh`),
   async run(session) {
     const typed = session.text('site')
     if (typed !== undefined) checkName('--site', typed)

@@ -9,6 +9,8 @@ import { watch } from '../output/watch.ts'
 export const LOAD_COMMANDS: readonly Command[] = [
   {
     name: 'top',
+    group: 'Watch',
+    guesses: ['stats'],
     summary: 'Show the load of all VMs and hosts of the mesh, those that use most CPU first',
     about:
       'On a terminal it is refreshed until Ctrl-C. Hosts measure every 10 s. CPU and memory are in percent of what the VM or host ' +
@@ -25,6 +27,7 @@ export const LOAD_COMMANDS: readonly Command[] = [
   },
   {
     name: 'history',
+    group: 'Watch',
     summary: 'Show the load of VMs and hosts over time',
     about:
       'Each host keeps 10 s values for a day, 5 min for a month and hours for two years, of itself and its VMs. A VM that has moved ' +

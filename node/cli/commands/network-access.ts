@@ -1,12 +1,13 @@
 /** Commands for a network's ingress and firewall rules, and `network show` and `network check`. */
 import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
 import type { Drop } from '../../rpc/operations/network-access.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { changeAtHosts, changeNetwork, portOf, splitProtocol, targetOf } from '../network-changes.ts'
 import type { Session } from '../session.ts'
 import { NETWORK } from './network.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 const ACTION = { name: 'action', summary: 'allow or deny', complete: ['allow', 'deny'] } as const
 const HOST = {
@@ -27,6 +28,10 @@ const EXITS: Readonly<Record<Drop, number>> = {
   tunnel: 5,
   silent: 5,
 }
+
+const NETWORK_CHANGED = instead<Answer<'network.publish'>>(
+  ({ change, network }) => `network ${network} was changed: ${change}`,
+)
 
 export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
   {
@@ -85,6 +90,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
       ['network publish shop dns:53/udp --host mast', 'at another host'],
       ['network publish shop web:443 --host quay --host mast', 'at two hosts, so that one may fail'],
     ],
+    ending: NETWORK_CHANGED,
     timeout: '2m',
     run(session) {
       const { port: targetPort, protocol, target } = targetOf(session.word('target'))
@@ -102,6 +108,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
       ['network unpublish shop 8080', 'at the host that has it'],
       ['network unpublish shop 443 --host quay --host mast', 'at both of its entry hosts'],
     ],
+    ending: NETWORK_CHANGED,
     timeout: '2m',
     run(session) {
       const [port, protocol = 'tcp'] = splitProtocol(session.word('port'))
@@ -118,6 +125,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
       ['network route shop', 'through this host'],
       ['network route shop --host mast --remove', 'no longer through mast'],
     ],
+    ending: NETWORK_CHANGED,
     timeout: '2m',
     run: (session) =>
       changeNetwork(session, 'network.route', { host: session.text('host'), remove: session.has('remove') }),
@@ -139,6 +147,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
       ['network join shop anna', 'save it as shop.conf, for wg-quick or a WireGuard app'],
       ['network join shop anna --host mast --endpoint vpn.example.org', 'behind a forwarded port'],
     ],
+    ending: { otherwise: 'the laptop was added to the network' },
     timeout: '2m',
     run: async (session) => (await import('../wireguard-file.ts')).joinLaptop(session),
   },
@@ -152,6 +161,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
       question: ({ words }) => `Remove ${words['laptop']} from ${words['network']}?`,
     },
     examples: [['network leave shop anna --yes', 'its file stops working']],
+    ending: NETWORK_CHANGED,
     timeout: '2m',
     async run(session) {
       return changeNetwork(session, 'network.leave', { laptop: session.word('laptop') })
@@ -184,6 +194,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
       ['network rule add shop allow --from web --to db --port 5432', 'between two tags'],
       ['network rule add shop deny --from db --to internet --at 1', 'before all others'],
     ],
+    ending: NETWORK_CHANGED,
     timeout: '2m',
     run: (session) =>
       changeNetwork(session, 'network.rule.add', {
@@ -215,6 +226,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
       DRY_RUN,
     ],
     examples: [['network rule remove shop 2', 'the later ones move up']],
+    ending: NETWORK_CHANGED,
     timeout: '2m',
     run(session) {
       const number = session.word('number')
@@ -233,6 +245,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
     arguments: [NETWORK, ACTION],
     options: [DRY_RUN],
     examples: [['network rule default shop deny', 'only what a rule allows reaches a VM']],
+    ending: NETWORK_CHANGED,
     timeout: '2m',
     run: (session) => changeNetwork(session, 'network.rule.default', { action: actionOf(session) }),
   },

@@ -1,5 +1,5 @@
 /** Commands for networks that span sites: create, list, delete. */
-import type { Command } from '../command.ts'
+import { type Command, instead, OWN_ALONE } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 
@@ -25,6 +25,7 @@ export const NETWORK_COMMANDS: readonly Command[] = [
       DRY_RUN,
     ],
     examples: [['network create shop --subnet 10.77.0.0/16', 'enough for 500 sites']],
+    ending: instead<{ name: string }>(({ name }) => `network ${name} was created`),
     timeout: '2m',
     async run(session) {
       const subnet =
@@ -54,6 +55,7 @@ export const NETWORK_COMMANDS: readonly Command[] = [
   {
     name: 'network list',
     aliases: ['ls'],
+    guesses: ['net-list'],
     summary: 'List the networks',
     options: [{ flags: '--project <name>', summary: 'only those of this project', complete: 'project' }],
     examples: [['network list', 'with the addresses that this site has left']],
@@ -86,6 +88,7 @@ export const NETWORK_COMMANDS: readonly Command[] = [
       question: ({ words }) => `Delete network ${words['network']}?`,
     },
     examples: [['network delete shop --yes', 'hosts remove what they have set up for it']],
+    ending: OWN_ALONE,
     timeout: '2m',
     async run(session) {
       const name = session.word('network')

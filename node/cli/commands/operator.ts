@@ -1,17 +1,19 @@
 /** Commands of operators at machines that run no peer. */
 import { hostname } from 'node:os'
-import type { Command } from '../command.ts'
+import { below, type Command, instead, OWN } from '../command.ts'
 import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { envelopeOf, Refused, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 const LOGIN = { name: 'mesh', summary: 'name of the login, as in mesh list' } as const
 
 export const OPERATOR_COMMANDS: readonly Command[] = [
   {
     name: 'login',
+    group: 'Access',
     summary: 'Let this machine give commands to a mesh without joining it',
     about:
       'Reads a token of `godwit token create --role ROLE` from standard input, --token-file or GODWIT_TOKEN. Then the commands of its role ' +
@@ -33,6 +35,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
       ['login lab < token', 'to a second mesh'],
       ['--mesh lab vm list', 'then: a command there'],
     ],
+    ending: instead<{ name: string }>(({ name }) => `this machine is logged in as ${name}`),
     timeout: '30s',
     async run(session) {
       const { env } = session.io
@@ -59,11 +62,13 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
   },
   {
     name: 'logout',
+    group: 'Access',
     summary: 'Delete the key that this machine has for a mesh',
     about: 'The mesh lists the operator until `godwit operator remove`.',
     arguments: [{ ...LOGIN, optional: true }],
     destroys: { what: "this machine's key for the mesh" },
     examples: [['logout lab', 'after a question']],
+    ending: OWN,
     isLocal: true,
     async run(session) {
       const { chosenLogin, deleteLogin } = await import('../logins.ts')
@@ -123,6 +128,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
     examples: [
       ['operator set anna-laptop --role viewer --project retail', 'she reads that project at all sites'],
     ],
+    ending: below<{ name: string }>(({ name }) => `operator ${name} has the rights above`),
     timeout: '10s',
     async run(session) {
       const role = session.text('role')
@@ -149,6 +155,11 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
     about: 'It also revokes the unused tokens and the viewer tokens that this operator has made.',
     arguments: [{ name: 'operator', summary: 'name or id, as in operator list' }],
     examples: [['operator remove anna-laptop', 'the machine was lost']],
+    ending: instead<Answer<'operator.remove'>>(({ name, revokedTokens = [] }) =>
+      revokedTokens.length === 0
+        ? `operator ${name} was removed`
+        : `operator ${name} was removed, and the tokens that it made were revoked: ${revokedTokens.join(', ')}`,
+    ),
     timeout: '10s',
     method: 'operator.remove',
     kind: 'operator',

@@ -1,6 +1,6 @@
 /** `peer replace`, on the data folder of a stopped peer. */
 import type { Replacement } from '../../cluster/data-folder/replace.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { startCommand } from '../start-command.ts'
@@ -20,6 +20,7 @@ export const REPLACE: Command = {
     ['peer replace --dry-run', 'show why the folder is refused, and what would change'],
     ['peer replace --yes', 'without a question, for scripts'],
   ],
+  ending: instead<{ peer: string }>(({ peer }) => `this data folder has replaced that of ${peer}`),
   timeout: '60s',
   run: replace,
 }

@@ -8,7 +8,7 @@ import { readHolder, removeHolder, writeHolder } from '../../endpoints/control/r
 import { type End, reasonToWait } from '../../cluster/peers/restart-turn.ts'
 import { look, Restart, type RestartPorts } from '../../cluster/peers/restart.ts'
 import { isAlive } from '../../base/processes.ts'
-import type { Command } from '../command.ts'
+import { type Command, OWN } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { INTERRUPTED, Refused, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -42,6 +42,7 @@ export const RESTART: Command = {
     ['peer restart --dry-run', 'exit status 4 if the site cannot spare this peer now'],
     ['peer restart -- systemctl reboot', 'restart the whole host, whose VMs are shut down'],
   ],
+  ending: OWN,
   timeout: '1h',
   run: restart,
 }

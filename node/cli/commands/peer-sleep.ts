@@ -1,5 +1,5 @@
 /** `peer sleep` and `peer wake`. */
-import type { Command } from '../command.ts'
+import { type Command, OWN } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { follow } from '../waits/job.ts'
 import type { Session } from '../session.ts'
@@ -27,6 +27,7 @@ export const SLEEP_COMMANDS: readonly Command[] = [
       ['peer sleep crane --test', 'while somebody is near its power button'],
       ['peer sleep crane', 'until godwit peer wake crane, or until its site needs it'],
     ],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: (session) => order(session, 'peer.sleep', { test: session.has('test') }),
   },
@@ -40,6 +41,7 @@ export const SLEEP_COMMANDS: readonly Command[] = [
       ['peer wake crane', 'and wait until it can take VMs'],
       ['peer wake crane --detach', 'print the id of the job'],
     ],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: (session) => order(session, 'peer.wake', {}),
   },

@@ -3,7 +3,7 @@ import { describeFailure, failureOf, GodwitError } from '../../../protocols/erro
 import { listed, shownWithSites } from '../../base/text.ts'
 import type { PeerView, VmView } from '../../rpc/views.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead, OWN_ALONE } from '../command.ts'
 import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { followMoves } from '../move-batch.ts'
 import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
@@ -24,6 +24,12 @@ const FORCE = {
   summary:
     'remove it although it is unreachable, or still has VMs or last copies; these are listed and stay on it',
 } as const
+
+const REMOVED = instead<Answer<'peer.remove'>>(({ peer, removedAt }) =>
+  removedAt === undefined
+    ? `${peer} was removed from the mesh`
+    : `the removed host ${peer} was declared stolen`,
+)
 
 export const PEER_COMMANDS: readonly Command[] = [
   {
@@ -63,6 +69,10 @@ export const PEER_COMMANDS: readonly Command[] = [
   },
   {
     name: 'peer drain',
+    guessesWith: {
+      '--move-vms': ['maintenance', 'evacuate', 'peer maintenance', 'peer evacuate'],
+      '--undo --move-back': ['peer restore'],
+    },
     summary: 'Prepare a peer for maintenance',
     about:
       'It gets no new VMs, and other peers take over its votes. Its VMs stay on it without --move-vms. The only peer of a site ' +
@@ -94,6 +104,7 @@ export const PEER_COMMANDS: readonly Command[] = [
       ['peer drain self --undo', 'when this peer is back'],
       ['peer drain crane --undo --move-back', 'and bring it its VMs back'],
     ],
+    ending: OWN_ALONE,
     timeout: '90s',
     run: drain,
   },
@@ -127,6 +138,7 @@ export const PEER_COMMANDS: readonly Command[] = [
       ['peer remove heron --force --yes', 'a peer that is lost for good'],
       ['peer remove heron --stolen --dry-run', 'show what would end with it, and which secrets to replace'],
     ],
+    ending: REMOVED,
     timeout: '90s',
     run: (session) => remove(session, session.word('peer')),
   },
@@ -135,6 +147,8 @@ export const PEER_COMMANDS: readonly Command[] = [
 
 export const LEAVE: Command = {
   name: 'leave',
+  group: 'Hosts and sites',
+  guesses: ['uninstall', 'purge', 'mesh leave', 'peer leave'],
   summary: 'Remove this peer from its mesh, and stop it',
   about:
     'Type this before you uninstall Godwit with `apt purge godwit`, and after you have deleted the VMs of this host or moved them ' +
@@ -146,6 +160,7 @@ export const LEAVE: Command = {
     ['leave --yes', 'until godwit join'],
     ['leave --dry-run', 'show which VMs would stay on it'],
   ],
+  ending: REMOVED,
   timeout: '90s',
   run: (session) => remove(session, 'self'),
 }

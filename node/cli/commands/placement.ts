@@ -1,13 +1,15 @@
 /** `vm explain` and `peer label`. */
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { PEER_OR_SELF, VM } from './arguments.ts'
 import { readSpec } from './vm-create.ts'
 import { labelsIn } from './vm-flags.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 export const VM_EXPLAIN: Command = {
   name: 'vm explain',
+  group: 'Look',
   summary: 'Show which hosts a VM can have, and why; * marks its host',
   about:
     'Lists each host of its site with the rule that excludes it, or with its score. The chosen host is the one that the VM would get ' +
@@ -56,6 +58,10 @@ export const PEER_LABEL: Command = {
     ['peer label crane rack-', 'remove one'],
     ['peer label crane', 'show its labels'],
   ],
+  ending: instead<Answer<'peer.label'>>(({ labels, name }) => {
+    const pairs = Object.entries(labels).map((pair) => pair.join('='))
+    return pairs.length === 0 ? `${name} has no labels` : `${name} has the labels ${pairs.join(', ')}`
+  }),
   timeout: '30s',
   async run(session) {
     const typed = Object.entries(labelsIn(session.names, 'label', true))

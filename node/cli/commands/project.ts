@@ -1,7 +1,7 @@
 /** Commands for projects, and `usage`. */
 import type { ProjectDetail } from '../../rpc/operations/projects.ts'
 import { isAbove } from '../columns/projects.ts'
-import type { Command } from '../command.ts'
+import { below, type Command, instead, OWN_ALONE } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -23,6 +23,7 @@ export const PROJECT_COMMANDS: readonly Command[] = [
     arguments: [{ name: PROJECT.name, summary: PROJECT.summary }],
     options: QUOTA,
     examples: [['project create retail --cpus 4 --memory 8GiB --disk 100GiB', 'that much at each site']],
+    ending: instead<{ name: string }>(({ name }) => `project ${name} was created`),
     timeout: '2m',
     run: (session) => change(session, 'project.create'),
   },
@@ -33,6 +34,7 @@ export const PROJECT_COMMANDS: readonly Command[] = [
     arguments: [PROJECT],
     options: QUOTA,
     examples: [['project set retail --memory 16GiB --disk none', 'its limit of CPUs stays']],
+    ending: below<{ name: string }>(({ name }) => `the quota of project ${name} was set`),
     timeout: '2m',
     run: (session) => change(session, 'project.set'),
   },
@@ -77,6 +79,7 @@ export const PROJECT_COMMANDS: readonly Command[] = [
       question: ({ words }) => `Delete project ${words['project']}?`,
     },
     examples: [['project delete retail --yes', 'its usage stays in the history']],
+    ending: OWN_ALONE,
     timeout: '2m',
     async run(session) {
       const name = session.word('project')
@@ -88,6 +91,7 @@ export const PROJECT_COMMANDS: readonly Command[] = [
   },
   {
     name: 'usage',
+    group: 'Room and placement',
     summary: 'Add up the CPU, memory, disk and traffic that VMs have used',
     about:
       'Each host keeps the sums of its VMs, deleted ones too. If a host does not answer, it is named and the exit status is 7.',

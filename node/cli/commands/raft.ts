@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import { describeFailure, GodwitError, nextStep } from '../../../protocols/errors.ts'
 import type { HealthView } from '../../rpc/views.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead, OWN_ALONE } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
@@ -10,6 +10,9 @@ import { recoverGroup, restoreGroup } from './raft-offline.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { unlessOlder, usage } from '../failures.ts'
 import { watch } from '../output/watch.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import type { Begun } from '../../cluster/data-folder/offline.ts'
+import { view } from '../columns/column.ts'
 
 const GROUP = {
   flags: '--group <group>',
@@ -40,6 +43,10 @@ const TAKE_OVER = {
   summary:
     'at a limited site, when all trusted ones are lost: this site becomes trusted, and root at each other peer has to confirm that',
 } as const
+
+const RECOVERED = instead<Begun>(
+  ({ group, peer }) => `${group} was recovered, with ${peer} as its only voter`,
+)
 
 export const RAFT_COMMANDS: readonly Command[] = [
   {
@@ -94,6 +101,8 @@ export const RAFT_COMMANDS: readonly Command[] = [
       ['raft transfer --to heron', 'heron becomes the leader of the mesh group'],
       ['raft transfer --group site/hill --to stork', 'stork becomes the leader of the group of site hill'],
     ],
+    views: { 'raft-transfer': view<Answer<'raft.transfer'>>('to', ['group', 'from', 'to', 'term']) },
+    ending: instead<Answer<'raft.transfer'>>(({ group, to }) => `${to} is the leader of ${group}`),
     timeout: '15s',
     run: transfer,
   },
@@ -109,6 +118,7 @@ export const RAFT_COMMANDS: readonly Command[] = [
       ['raft snapshot save mesh.snap', 'the group of the mesh'],
       ['raft snapshot save hill.snap --group site/hill', 'the group of site hill, on a peer of hill'],
     ],
+    ending: { hidesAnswer: true, otherwise: 'the snapshot was saved' },
     timeout: '30s',
     run(session) {
       const save = async (path: string): Promise<number> => {
@@ -132,6 +142,7 @@ export const RAFT_COMMANDS: readonly Command[] = [
       ['raft snapshot restore mesh.snap --dry-run', 'show what the backup contains, and what would be lost'],
       ['raft snapshot restore mesh.snap --yes', 'without a question, for scripts'],
     ],
+    ending: RECOVERED,
     timeout: '60s',
     run: restoreGroup,
   },
@@ -154,6 +165,7 @@ export const RAFT_COMMANDS: readonly Command[] = [
         'after peer replace: these VMs run on no other host',
       ],
     ],
+    ending: RECOVERED,
     timeout: '60s',
     run: recoverGroup,
   },
@@ -167,6 +179,7 @@ export const RAFT_COMMANDS: readonly Command[] = [
       { name: 'generation', summary: 'as godwit status names it, and as raft recover has printed it' },
     ],
     examples: [['raft confirm 1-3fa9', 'on each peer whose status asks for it']],
+    ending: OWN_ALONE,
     timeout: '10s',
     async run(session) {
       await session.print('raft-confirmation', 'raft.confirm', { generation: session.word('generation') })

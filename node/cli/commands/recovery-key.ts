@@ -4,13 +4,15 @@ import { must } from '../../../protocols/outcome.ts'
 import { many } from '../../../protocols/plural.ts'
 import { listed } from '../../base/text.ts'
 import type { Succession } from '../../cluster/data-folder/successor/first-logs.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
 import { unless, usage } from '../failures.ts'
 import { confirmed, DRY_RUN, isAtTerminal } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { checkName } from './credentials.ts'
 import { nameNextStep, NEW_FOLDER } from './join.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { view } from '../columns/column.ts'
 
 export const RECOVERY_KEY_COMMANDS: readonly Command[] = [
   {
@@ -24,6 +26,9 @@ export const RECOVERY_KEY_COMMANDS: readonly Command[] = [
     ],
     destroys: { what: 'the recovery key that the mesh has, if any' },
     examples: [['recovery-key create recovery.key', 'after a fire: godwit recover --key recovery.key']],
+    ending: instead<Answer<'recovery-key.set'>>(
+      ({ fingerprint }) => `the mesh names the recovery key ${fingerprint}`,
+    ),
     timeout: '30s',
     async run(session) {
       const { createKey } = await import('../credentials/signing-key.ts')
@@ -52,6 +57,9 @@ export const RECOVERY_KEY_COMMANDS: readonly Command[] = [
     options: [DRY_RUN],
     destroys: { what: 'the recovery key that the mesh has, if it is another' },
     examples: [['recovery-key set safe.pub', 'with a key from ssh-keygen -t ed25519']],
+    ending: instead<Answer<'recovery-key.set'>>(
+      ({ fingerprint }) => `the mesh names the recovery key ${fingerprint}`,
+    ),
     timeout: '30s',
     async run(session) {
       const { keyInFile } = await import('../credentials/signing-key.ts')
@@ -76,6 +84,9 @@ export const RECOVERY_KEY_COMMANDS: readonly Command[] = [
     options: [DRY_RUN],
     destroys: { what: 'the recovery key' },
     examples: [['recovery-key revoke --yes', 'then make another: godwit recovery-key create FILE']],
+    ending: instead<Answer<'recovery-key.revoke'>>(
+      ({ fingerprint }) => `the recovery key ${fingerprint} was revoked`,
+    ),
     timeout: '30s',
     async run(session) {
       const { fingerprint } = await session.get('recovery-key.show')
@@ -99,6 +110,7 @@ async function mayReplace(session: Session, command: string, key = ''): Promise<
 
 export const RECOVER: Command = {
   name: 'recover',
+  group: 'Hosts and sites',
   worksOn: NEW_FOLDER,
   summary: 'Take over the mesh on a new machine, after all trusted hosts were lost',
   about:
@@ -118,6 +130,9 @@ export const RECOVER: Command = {
     ['recover --site office --key recovery.key', 'wait for the shops, and show what they know'],
     ['recover --site office --key recovery.key --without market/stall', 'also remove a stolen host'],
   ],
+  ending: instead<{ peer: string; site: string }>(
+    ({ peer, site }) => `${site}/${peer} has taken over the mesh; the other sites follow once it runs`,
+  ),
   timeout: '60s',
   async run(session) {
     const siteName = session.text('site') ?? usage('--site is missing: the name of the lost site')
@@ -218,6 +233,12 @@ export const PEER_ADDRESS: Command = {
     ['peer address quay 203.0.113.7', 'quay has a new address from its provider'],
     ['peer address quay office.example.com', 'with a DNS name, this is needed only once'],
   ],
+  views: { 'peer-address': view<Answer<'peer.address'>>('peer', ['peer', 'address', 'answers']) },
+  ending: instead<Answer<'peer.address'>>(({ address, answers, peer }) =>
+    answers === 'successor'
+      ? `the successor of ${peer} answers at ${address}, and has the recovery key`
+      : `${peer} answers again; this peer also looks for it at ${address}`,
+  ),
   timeout: '60s',
   async run(session) {
     const params = {

@@ -1,5 +1,5 @@
 /** Commands that show and steer the rollouts of fleets. */
-import type { Command } from '../command.ts'
+import { type Command, OWN_ALONE } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 
@@ -69,6 +69,7 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
     arguments: [FLEET],
     options: [DRY_RUN],
     examples: [['fleet pause till', 'until fleet resume till']],
+    ending: OWN_ALONE,
     timeout: '30s',
     run: (session) => steer(session, 'pause'),
   },
@@ -82,6 +83,7 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
       DRY_RUN,
     ],
     examples: [['fleet promote till', 'when a pilot stays cut off']],
+    ending: OWN_ALONE,
     timeout: '30s',
     run: (session) => steer(session, session.has('all') ? 'finish' : 'promote'),
   },
@@ -101,6 +103,7 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
       ['fleet rollback till', 'undo the newest revision'],
       ['fleet rollback till --to 3 --wait', 'until the sites run the content of revision 3'],
     ],
+    ending: OWN_ALONE,
     timeout: '2m',
     run: async (session) => (await import('../fleet-rollback.ts')).rollBack(session),
   },
@@ -117,6 +120,7 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
       question: ({ words }) => `Delete fleet ${words['fleet']} and its revisions?`,
     },
     examples: [['fleet delete till --yes', 'free its name']],
+    ending: OWN_ALONE,
     timeout: '1m',
     async run(session) {
       const name = session.word('fleet')

@@ -5,7 +5,7 @@ import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readText } from '../input/text-input.ts'
 import { CONTAINER_FLAGS, containerOf } from './container-flags.ts'
-import { commonKeys, create, vmCreate } from './vm-create.ts'
+import { commonKeys, create, VM_CREATED, vmCreate } from './vm-create.ts'
 import { nicsOf, withForwards } from './vm-flags.ts'
 import { volumeOf } from './volume-flag.ts'
 
@@ -18,6 +18,8 @@ const OF_VMS =
 
 export const RUN: Command = {
   name: 'run',
+  group: 'Run workloads',
+  guesses: ['vm run'],
   summary: 'Create a container from an image, and start it',
   about:
     'It is listed with the VMs, and the vm commands work on it. Without --nic it gets a NIC of kind user; `--nic none` gives it none. ' +
@@ -51,6 +53,7 @@ export const RUN: Command = {
     ],
     ['run tool --image debian -- sleep infinity', 'with another command'],
   ],
+  ending: VM_CREATED,
   timeout: '10m',
   run: async (session) => create(session, await specOf(session)),
 }

@@ -12,6 +12,7 @@ export const SIGNER_COMMANDS: readonly Command[] = [
       { name: 'file', summary: 'a new file for the key; FILE.pub gets the public key', file: 'written' },
     ],
     examples: [['signer create release.key', 'then add --sign-with release.key to commands']],
+    ending: { otherwise: 'the key was created; the line above is its public part' },
     async run(session) {
       const { createKey } = await import('../credentials/signing-key.ts')
       const made = createKey(session.io, session.word('file'))

@@ -3,7 +3,7 @@ import { listed } from '../../base/text.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { SiteMove } from '../columns/points.ts'
-import type { Command, OptionRow } from '../command.ts'
+import { type Command, type OptionRow, OWN } from '../command.ts'
 import { envelopeOf, INTERRUPTED, PARTIAL, usage } from '../failures.ts'
 import { bwlimitFlag, bwlimitOf } from '../input/bwlimit.ts'
 import { agreed, asksOperator, DRY_RUN, YES_AT_TERMINAL } from '../input/confirmation.ts'
@@ -33,6 +33,7 @@ const OPTIONS: readonly OptionRow[] = [
 export const SITE_MOVE_COMMANDS: readonly Command[] = [
   {
     name: 'site evacuate',
+    guesses: ['site drain'],
     summary: 'Move all VMs of a site to another site, until `site return`',
     about:
       'The moves are one job, in the order of dependsOn. A VM whose name is taken there gets the name of its site as a suffix. Pinned VMs ' +
@@ -46,11 +47,13 @@ export const SITE_MOVE_COMMANDS: readonly Command[] = [
       ['site evacuate harbour --to hill --dry-run', 'show what would move, and what would stay'],
       ['site evacuate harbour --to hill --map-bridge br1=lan', 'before a storm'],
     ],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: evacuate,
   },
   {
     name: 'site return',
+    guesses: ['failback', 'site failback'],
     summary: 'Move the VMs back that were evacuated or recovered from a site',
     about:
       'The VMs get their old names and bridges again, and their old hosts if possible. A VM that an operator has since moved to another ' +
@@ -62,6 +65,7 @@ export const SITE_MOVE_COMMANDS: readonly Command[] = [
       ['site return harbour --dry-run', 'show what would come back'],
       ['site return harbour', 'after the storm, or when a lost site is back'],
     ],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: bringBack,
   },

@@ -2,12 +2,13 @@
  * `site prices`: shows the cheapest time to start a job by a site's hourly price table, and imports that table from a
  * spreadsheet.
  */
-import type { Command } from '../command.ts'
+import { below, type Command } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { envelopeOf, unless, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readText } from '../input/text-input.ts'
 import { retryOnConflict } from '../spec-change.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 export const SITE_PRICES: Command = {
   name: 'site prices',
@@ -36,6 +37,9 @@ export const SITE_PRICES: Command = {
     ['site prices hill --hours 4', 'when to start a job of four hours'],
     ['site prices hill --file prices.csv --unit EUR/kWh', 'as a new version of its policy'],
   ],
+  ending: below<Answer<'site.prices'>>(
+    ({ site }, session) => session.text('file') && `the prices of site ${site} were stored`,
+  ),
   timeout: '30s',
   run: prices,
 }

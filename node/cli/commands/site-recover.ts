@@ -8,7 +8,7 @@ import type {
 } from '../../rpc/operations/lost-site.ts'
 import { hopelessVms } from '../../features/failover/lost-site/hopeless-vms.ts'
 import type { JobView } from '../../rpc/views.ts'
-import type { Command } from '../command.ts'
+import { below, type Command } from '../command.ts'
 import { confirmed, asksOperator, DRY_RUN, noteAssumedForce } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { humanDuration } from '../output/human.ts'
@@ -64,6 +64,11 @@ export const SITE_RECOVER_COMMAND: Command = {
       'in a script, also if hill held the majority',
     ],
   ],
+  ending: below<RecoveryResult[]>((vms, session) => {
+    const byOutcome = [...Map.groupBy(vms, ({ outcome }) => outcome)]
+    const counts = byOutcome.map(([outcome, { length }]) => `${many(length, 'VM')} ${outcome}`)
+    return `the ${session.has('drill') ? 'drill' : 'recovery'} has ended: ${counts.join(', ') || 'it found no VM'}`
+  }),
   timeout: '12h',
   run: recover,
 }

@@ -5,10 +5,12 @@ import type { StatusView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import { confirmed, DRY_RUN } from '../input/confirmation.ts'
-import type { Session } from '../session.ts'
+import type { Ending, Session } from '../session.ts'
 
 const SITE = { name: 'site', summary: 'name or id', optional: true, complete: 'site' } as const
 const NEW = { flags: '--new', summary: 'the sites that join later' } as const
+
+const RIGHTS: Ending = { otherwise: 'the sites have the rights above' }
 
 export const SITE_RIGHTS_COMMANDS: readonly Command[] = [
   {
@@ -34,6 +36,7 @@ export const SITE_RIGHTS_COMMANDS: readonly Command[] = [
       ['site limit hill --dry-run', 'show what it would lose'],
       ['site limit --all --except quay --yes', 'only quay and the site of this peer stay trusted'],
     ],
+    ending: RIGHTS,
     timeout: '90s',
     run: limit,
   },
@@ -63,6 +66,7 @@ export const SITE_RIGHTS_COMMANDS: readonly Command[] = [
       ['site grant --all --network tills', 'all shops may use that network'],
       ['site grant hill --trusted', 'hill is no longer limited'],
     ],
+    ending: RIGHTS,
     timeout: '10s',
     run: grant,
   },

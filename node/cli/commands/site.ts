@@ -1,6 +1,6 @@
 /** Commands for sites: list, witness, overdraw, remove. */
 import { parseDuration } from '../../base/duration.ts'
-import type { Command } from '../command.ts'
+import { below, type Command, OWN_ALONE } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -43,6 +43,11 @@ export const SITE_COMMANDS: readonly Command[] = [
       ['site witness hill crane', 'crane votes in the group of hill'],
       ['site witness hill --remove', 'hill has no witness in another site any more'],
     ],
+    ending: below((_, session) => {
+      const { peer, site } = session.words
+      if (session.has('remove')) return `site ${site} has no witness at another site`
+      return peer && `${peer} was chosen as the witness of site ${site}`
+    }),
     lists: true,
     timeout: '60s',
     run: witness,
@@ -63,6 +68,7 @@ export const SITE_COMMANDS: readonly Command[] = [
       ['site overdraw hill --for 3d', 'after you have bought more data'],
       ['site overdraw hill --undo', 'the budget holds again'],
     ],
+    ending: OWN_ALONE,
     timeout: '10s',
     run: overdraw,
   },
@@ -86,6 +92,7 @@ export const SITE_COMMANDS: readonly Command[] = [
       ['site remove hill --yes', 'a site whose peers have been removed'],
       ['site remove hill --force --yes', 'although VMs were lost there'],
     ],
+    ending: OWN_ALONE,
     timeout: '10s',
     run: remove,
   },

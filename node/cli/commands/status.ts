@@ -10,6 +10,7 @@ import type { Session } from '../session.ts'
 export const STATUS: Command = {
   name: 'status',
   aliases: ['info'],
+  group: 'Watch',
   summary: 'Show what is wrong in the mesh, and what to type',
   examples: [
     ['status', 'the worst problems, and a summary'],

@@ -3,12 +3,14 @@ import { flagOf } from '../../base/config/config-keys.ts'
 import { parseDuration } from '../../base/duration.ts'
 import type { Answered } from '../../endpoints/control/client.ts'
 import type { Rights } from '../../state/rights.ts'
-import type { Command } from '../command.ts'
+import { below, type Command, instead } from '../command.ts'
 import { envelopeOf, usage } from '../failures.ts'
 import { asksOperator, confirmed, DRY_RUN, isYes, noteAssumedForce } from '../input/confirmation.ts'
 import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 
 /**
  * The timeout for creating the token of a spare machine that replaces a host. All peers are asked for the site's log
@@ -19,6 +21,7 @@ const SPARE_MS = 90_000
 export const TOKEN_COMMANDS: readonly Command[] = [
   {
     name: 'token create',
+    guesses: ['peer add'],
     summary: 'Create a token for a peer that joins, an operator at another machine, or a viewer',
     about:
       'Prints only the token to standard output, so you can redirect it. For a new site, say whether it is --trusted or --limited; at a ' +
@@ -88,6 +91,10 @@ export const TOKEN_COMMANDS: readonly Command[] = [
         'for /metrics and the status page of every peer',
       ],
     ],
+    ending: {
+      ...below<unknown[]>(({ length }) => `wrote ${many(length, 'token')}`),
+      otherwise: 'the token was created, and is shown only this once',
+    },
     timeout: '10s',
     async run(session) {
       checkCompanions(session)
@@ -133,6 +140,7 @@ export const TOKEN_COMMANDS: readonly Command[] = [
       ['token revoke 01JD0000000000000000TOKEN1', 'no peer can join with it any more'],
       ['token revoke prometheus', 'it opens no status endpoint any more'],
     ],
+    ending: instead<Answer<'token.revoke'>>(({ id, name, state }) => `token ${name || id} is ${state}`),
     timeout: '10s',
     method: 'token.revoke',
     kind: 'token',

@@ -13,6 +13,7 @@ import { must } from '../../../protocols/outcome.ts'
 
 export const UP: Command = {
   name: 'up',
+  group: 'Hosts and sites',
   worksOn: 'the host whose peer it runs',
   summary: 'Run the peer in the foreground',
   about:
@@ -29,6 +30,7 @@ export const UP: Command = {
 export const TOOL_COMMANDS: readonly Command[] = [
   {
     name: 'config show',
+    guesses: ['config set', 'config edit', 'config get'],
     worksOn: 'the configuration of a host',
     summary: 'Show the configuration that `godwit up` would use',
     options: [
@@ -57,6 +59,7 @@ export const TOOL_COMMANDS: readonly Command[] = [
   },
   {
     name: 'version',
+    group: 'Tools',
     isLocal: true,
     summary: 'Show the version of this program',
     examples: [['version', 'with the version of Node']],
@@ -69,6 +72,7 @@ export const TOOL_COMMANDS: readonly Command[] = [
   },
   {
     name: 'completion',
+    group: 'Tools',
     isLocal: true,
     summary: 'Print the completion script for a shell',
     arguments: [{ name: 'shell', summary: SHELLS.join(', '), complete: SHELLS }],
@@ -87,6 +91,7 @@ export const TOOL_COMMANDS: readonly Command[] = [
   },
   {
     name: 'help',
+    group: 'Tools',
     isLocal: true,
     summary: 'Show help for a command; with --json, all commands as data',
     arguments: [

@@ -4,6 +4,7 @@ import type { Command } from '../command.ts'
 export const UI: Command = {
   name: 'ui',
   aliases: ['webui'],
+  group: 'Watch',
   summary: 'Open the web console, which manages VMs, hosts and sites in a browser',
   about:
     'This command serves the page on 127.0.0.1 until Ctrl-C, and prints an address that works once. Each action is a command ' +

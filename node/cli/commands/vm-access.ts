@@ -1,14 +1,16 @@
 /** Commands that access a guest: `vm console`, `vm exec`, `vm cp`, `vm ssh`, `vm forward` and `vm logs`. */
 import { clean } from '../../base/text.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM } from './arguments.ts'
 import { SIDECAR_FLAG } from './container-flags.ts'
+import { humanBytes } from '../../../protocols/amounts.ts'
 
 export const VM_ACCESS_COMMANDS: readonly Command[] = [
   {
     name: 'vm console',
+    group: 'Get in',
     summary: "Type and read on a VM's serial console, wherever it runs",
     about:
       'Ctrl-] leaves, and the VM goes on. Several people may watch; the first one types, until it leaves or another takes over. ' +
@@ -32,6 +34,7 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm exec',
+    group: 'Get in',
     summary: 'Run a command in a VM, through its QEMU guest agent',
     about:
       "Prints what the command prints once it has ended, and exits with its status. A single word with blanks is a line for the guest's " +
@@ -50,6 +53,7 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm cp',
+    group: 'Get in',
     summary: 'Copy files into or out of a container and its volumes',
     about:
       'The container may run or be off; one that is off also takes files where it can only read. A folder goes into a folder that exists, ' +
@@ -66,11 +70,15 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
       ['vm cp ./html/. web:/var/www/html', 'fill a volume'],
       ['vm cp web:/etc/nginx/nginx.conf .', 'fetch a file'],
     ],
+    ending: instead<{ path: string; bytes: number }>(
+      ({ bytes, path }) => `copied ${humanBytes(bytes)} to ${path}`,
+    ),
     timeout: '24h',
     run: async (session) => (await import('../guest/copy.ts')).runCopy(session),
   },
   {
     name: 'vm ssh',
+    group: 'Get in',
     summary: 'Log in to a VM with ssh, wherever it runs',
     about:
       "Runs this machine's ssh over the connections of the mesh, and exits with its status. The guest needs an SSH server and a NIC " +
@@ -89,6 +97,7 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm forward',
+    group: 'Get in',
     summary: 'Forward a port of this machine to a TCP port of a VM, until Ctrl-C',
     about:
       'Prints the address that it listens on. The data goes over the connections of the mesh, so the VM needs no published port. ' +
@@ -110,6 +119,7 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm logs',
+    group: 'Look',
     summary: "Show the last lines of a VM's serial console",
     arguments: [VM],
     options: [

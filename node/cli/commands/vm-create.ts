@@ -4,7 +4,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { FRAME_SHARE, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import type { NewSpec } from '../../vm/spec.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { agreed, asksOperator, DRY_RUN, YES } from '../input/confirmation.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
 import { untilSiteFailoverApplies } from '../waits/site-failover.ts'
@@ -42,12 +42,20 @@ import { ANSWER_MS } from '../waits/wait.ts'
 import { typedKeys, withKeys } from './ssh-key-flag.ts'
 import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import { withIsoImages } from '../iso-files.ts'
+import { hostOf } from '../columns/column.ts'
 
 /** How long the command waits for the host to report the addresses of forwarded ports. */
 const ADDRESSES_MS = 4_000
 
+export const VM_CREATED = instead<Answer<'vm.create'>>((vm, session) => {
+  if (session.values['start'] === false) return `${vm.name} was created on ${hostOf(vm)}, and is stopped`
+  if (session.has('detach')) return `${vm.name} was created, and ${hostOf(vm)} is going to start it`
+  return `${vm.name} was created and started on ${hostOf(vm)}`
+})
+
 export const vmCreate: Command = {
   name: 'vm create',
+  group: 'Create and change',
   summary: 'Create a VM from flags, or from a spec in a file',
   about:
     'Waits until the VM runs. It is placed on the host of this site with the least committed memory, unless it has rules. An image that only another site ' +
@@ -162,6 +170,7 @@ export const vmCreate: Command = {
     ['vm create web2 -f web.yaml', 'another one like web, from the output of vm show web -o yaml'],
     ['vm create -f web.yaml --dry-run', 'show on which host it would be placed'],
   ],
+  ending: VM_CREATED,
   timeout: '10m',
   async run(session) {
     const spec = await withIsoImages(session, await specOf(session))

@@ -18,13 +18,14 @@ import type { Session } from '../session.ts'
 import { readText } from '../input/text-input.ts'
 import { VM } from './arguments.ts'
 import { withSlots } from './vm-disk-flags.ts'
-import { sendChanges } from './vm-machine.ts'
+import { sendChanges, VM_CHANGED } from './vm-machine.ts'
 import { checkExact } from '../exact-names.ts'
 import { mayDestroy } from '../../rpc/exact-names.ts'
 import { confirmedChanges } from '../losses.ts'
 
 export const vmEdit: Command = {
   name: 'vm edit',
+  group: 'Create and change',
   summary: 'Change the spec of a VM in an editor',
   about:
     'The editor is $VISUAL, $EDITOR or vi. The changes take effect as those of vm set do, and are refused if the spec has changed ' +
@@ -39,6 +40,7 @@ export const vmEdit: Command = {
   ],
   destroys: { what: 'the disks and the protection that the edited text removes or shortens' },
   examples: [['vm edit web', 'all of its spec but the user data']],
+  ending: VM_CHANGED,
   timeout: '30s',
   run: edit,
 }

@@ -15,7 +15,7 @@ import { must } from '../../../protocols/outcome.ts'
 import { fileFailure, PARTIAL, writeWhole } from '../../../storage/files/system/durable.ts'
 import { EXPORT_FORMATS } from '../../../storage/images/image-reader.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
-import type { Command } from '../command.ts'
+import { below, type Command, OWN } from '../command.ts'
 import { envelopeOf, Refused, usage } from '../failures.ts'
 import { yamlText } from '../output/formats.ts'
 import { EXIT_PARTIAL, SKIP_DAMAGED, skipParams, warnOfSkipped } from '../output/skipped-text.ts'
@@ -32,6 +32,8 @@ import { MACHINE_FLAGS } from './vm-flags.ts'
 import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
 import { whyMisread } from '../../vm/protection.ts'
 import { isContainer, sharesKernel } from '../../vm/runtimes.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { hostOf } from '../columns/column.ts'
 
 const SPEC_FILE = 'vm.yaml'
 const VARIABLES_FILE = 'uefi-variables.fd'
@@ -42,6 +44,7 @@ const PRIVATE = { file: 0o600, folder: 0o700 }
 export const VM_EXPORT_COMMANDS: readonly Command[] = [
   {
     name: 'vm export',
+    group: 'Move',
     summary: 'Write the disks and the spec of a VM to a folder',
     about:
       'All disks are of one moment, and the guest runs on. The folder also gets the user data, the UEFI variables and the state of the TPM. It has to be new or empty.',
@@ -61,11 +64,13 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
       ['vm export web ./web --at 10:42 --format raw', 'as it was then'],
       ['vm export web ./web --skip-damaged', 'from a disk with a bad sector'],
     ],
+    ending: OWN,
     timeout: JOB_TIMEOUT,
     run: exportVm,
   },
   {
     name: 'vm import',
+    group: 'Move',
     summary: 'Create a VM from a Proxmox backup, a libvirt domain, an OVA, or a folder of vm export',
     about:
       'Its disks become the images NAME-disk0 and so on. A VM of another program keeps its MAC addresses and stays off, and the command lists ' +
@@ -114,6 +119,7 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
       ['vm import ./web', 'under its own name'],
       ['vm import ./web web-2', 'beside the original'],
     ],
+    ending: below<Answer<'vm.create'>>((vm) => `${vm.name} was imported to ${hostOf(vm)}`),
     timeout: JOB_TIMEOUT,
     run: importVm,
   },

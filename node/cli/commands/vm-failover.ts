@@ -3,7 +3,7 @@ import { RULES } from '../../../protocols/error-rules.ts'
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { listed } from '../../base/text.ts'
 import { stopOrder } from '../../reconcile/stop-order.ts'
-import type { Command } from '../command.ts'
+import { type Command, OWN } from '../command.ts'
 import { agreed, confirmed, DRY_RUN, noteAssumedForce } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { runEach } from '../several.ts'
@@ -22,6 +22,7 @@ const VMS = { ...VM, optional: true, several: 'in turn' } as const
 
 export const FAILOVER_COMMAND: Command = {
   name: 'vm failover',
+  group: 'Protect',
   summary: 'Bring back VMs of a lost host, from their synchronous copies or recovery points',
   about:
     'It says first how much is lost. Another host of its site takes the VM over, which needs --force. If the whole site is silent, the site ' +
@@ -56,6 +57,7 @@ export const FAILOVER_COMMAND: Command = {
     ['vm failover web --force --early', 'start it before its disks have arrived from another site'],
     ['vm failover --host heron --force', 'all VMs of heron'],
   ],
+  ending: OWN,
   timeout: '2h',
   run: failOver,
   runSeveral: failOver,

@@ -1,8 +1,9 @@
 /** `vm files` and `backup files`: list or read individual files in a recovery point or a backup. */
-import type { ArgumentRow, Command, OptionRow } from '../command.ts'
+import { type ArgumentRow, type Command, instead, type OptionRow } from '../command.ts'
 import { VM } from './arguments.ts'
 import { ACCESS, PLACE, SAVED_VM, WHERE } from './backup-access.ts'
 import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
+import { humanBytes } from '../../../protocols/amounts.ts'
 
 const ARGUMENTS: readonly ArgumentRow[] = [
   {
@@ -24,8 +25,25 @@ const OPTIONS: readonly OptionRow[] = [
   ...ACCESS,
 ]
 
+/** A listing has no path, and is printed as it is. A folder has no size. */
+const FILE_SAVED = instead<{ path?: string; bytes: number | null }>(
+  ({ bytes, path }) => path && `saved ${bytes === null ? 'the folder' : humanBytes(bytes)} as ${path}`,
+)
+
 export const VM_FILES: Command = {
   name: 'vm files',
+  group: 'Go back in time',
+  guessesWith: {
+    '--from': [
+      'mount',
+      'dump',
+      'backup mount',
+      'backup dump',
+      'backup extract',
+      'backup restore --include',
+      'backup restore --file',
+    ],
+  },
   summary: 'List or get files of a VM from a recovery point or a backup',
   about:
     'Without --at or --point it reads the newest point. A peer that holds the point reads it, or with --from this peer, and needs ' +
@@ -40,6 +58,7 @@ export const VM_FILES: Command = {
     ['vm files web --at 10:42 get /etc/hosts --to hosts', 'one file back'],
     ['vm files web --from /mnt/usb get /etc/nginx --to nginx', 'a folder from the newest backup'],
   ],
+  ending: FILE_SAVED,
   timeout: '24h',
   run: async (session) =>
     (await import('../guest/files.ts')).runFiles(session, choiceOf(session), session.text('from')),
@@ -57,6 +76,7 @@ export const BACKUP_FILES: Command = {
     ['backup files /mnt/usb web ls /etc', 'what the folder has in the newest backup'],
     ['backup files /mnt/usb web get /etc/hosts --to hosts', 'one file back'],
   ],
+  ending: FILE_SAVED,
   timeout: '24h',
   run: async (session) =>
     (await import('../guest/files.ts')).runFiles(session, choiceOf(session), session.word('place')),

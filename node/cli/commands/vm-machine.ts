@@ -1,5 +1,5 @@
 /** Commands that change a VM's spec. */
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
 import { untilSiteFailoverApplies } from '../waits/site-failover.ts'
 import { DRY_RUN, needsConsent } from '../input/confirmation.ts'
@@ -35,14 +35,23 @@ import { withoutNic } from '../../vm/mac.ts'
 import { withIsoImages } from '../iso-files.ts'
 import { mayDestroy } from '../../rpc/exact-names.ts'
 import { confirmedChanges } from '../losses.ts'
+import { changesText } from '../output/changes-text.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** The flag value that removes all NICs or forwards of a VM, as in `--nic none`. */
 const NONE = 'none'
 
+export const VM_CHANGED = instead<Answer<'vm.set'>>((answer, { values }) => changesText(answer, values))
+
 export const VM_MACHINE_COMMANDS: readonly Command[] = [
   {
     name: 'vm set',
+    group: 'Create and change',
+    guessesWith: {
+      '--add-disk': ['device add', 'config device'],
+      '--nic': ['network attach', 'network connect'],
+      '--volume': ['volume attach'],
+    },
     summary: 'Change the memory, CPUs, disks, NICs or name of VMs',
     about:
       'The guest gets its new hardware when it starts next, or with --now at once. Disks are numbered from 0, keep their numbers, and never shrink. A VM keeps the layout of its virtual ' +
@@ -102,16 +111,19 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       ['vm set web --machine latest', 'to have a screen, a guest agent and CD-ROM drives'],
       ['vm set web --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
     ],
+    ending: VM_CHANGED,
     timeout: '30s',
     run: set,
   },
   {
     name: 'vm rename',
+    group: 'Create and change',
     summary: 'Give a VM another name',
     about:
       'The name inside the guest stays. VMs of its site that depend on it get its new name in their specs, in the same step. It is refused while one of them moves.',
     arguments: [VM, { name: 'name', summary: 'new name, unique in its site' }],
     examples: [['vm rename web shop', 'at once, also while it runs']],
+    ending: instead<{ name: string }>(({ name }, session) => `${session.word('vm')} is now named ${name}`),
     timeout: '30s',
     method: 'vm.set',
     kind: 'vm-changed',

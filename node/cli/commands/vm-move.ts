@@ -4,7 +4,7 @@ import { isOfProgram } from '../../vm/runtimes.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { HOW_TO_CHECK, isCheck } from '../../vm/check-text.ts'
 import { bwlimitFlag, bwlimitOf } from '../input/bwlimit.ts'
-import type { Command } from '../command.ts'
+import { type Command, OWN } from '../command.ts'
 import { DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Moves } from '../../features/moves/plans/move-steps.ts'
@@ -28,6 +28,8 @@ export const MAP_BRIDGE = {
 export const vmMove: Command = {
   name: 'vm move',
   aliases: ['mv', 'migrate'],
+  group: 'Move',
+  guesses: ['vm set --host', 'vm set --site'],
   summary: 'Move a VM to another peer or site',
   about:
     'The guest runs meanwhile where both hosts can do that; else it is powered off, and starts at the destination. It arrives as it is: ' +
@@ -94,6 +96,7 @@ export const vmMove: Command = {
     ['vm move web --to hill --cutover-window 02:00-04:00', 'data now, the change of hosts at night'],
     ['vm move web --to hill --dry-run', 'show what would be sent, and how long that would take'],
   ],
+  ending: OWN,
   timeout: JOB_TIMEOUT,
   run: (session) => move(session),
 }

@@ -1,9 +1,11 @@
 /** Commands that start, stop, pause and restart guests. */
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import type { Values, Words } from '../invocation.ts'
 import { YES } from '../input/confirmation.ts'
 import { VMS } from './arguments.ts'
 import { QUEUE_FLAGS } from '../queue.ts'
+import type { VmView } from '../../rpc/views.ts'
+import { hostOf } from '../columns/column.ts'
 
 const KILL = { flags: '--kill', summary: 'power it off at once, without a shutdown of the guest' }
 const HOST_AWAY =
@@ -14,9 +16,12 @@ const adviseKill =
   ({ vm }: Words, { kill }: Values): string | undefined =>
     kill === true ? undefined : `if the guest does not react: godwit vm ${verb} ${vm} --kill`
 
+const VM_STATE = instead<VmView>((vm) => `${vm.name} is ${vm.state} on ${hostOf(vm)}`)
+
 export const VM_POWER_COMMANDS: readonly Command[] = [
   {
     name: 'vm start',
+    group: 'Power',
     summary: 'Start a VM and keep it running, also after a reboot of its host',
     about:
       `${HOST_AWAY} ` +
@@ -37,6 +42,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
       ['vm start web db', 'two VMs at once'],
       ['vm start web --force', 'when it waits for hosts that you know to be off'],
     ],
+    ending: VM_STATE,
     timeout: '2m',
     method: 'vm.start',
     waits: true,
@@ -46,6 +52,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm stop',
+    group: 'Power',
     summary: 'Shut down a VM and keep it off, also after a reboot of its host',
     about: HOST_AWAY,
     arguments: [VMS],
@@ -55,6 +62,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
       ['vm stop web --kill', 'when the guest does not react'],
       ['vm stop hill/web --queue --expires 2d', 'also if its site is cut off'],
     ],
+    ending: VM_STATE,
     timeout: '2m',
     method: 'vm.stop',
     waits: true,
@@ -69,6 +77,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm restart',
+    group: 'Power',
     summary: 'Shut down a VM and start it again; start it if it is off',
     about: 'A changed spec takes effect. To restart the guest without that, use `godwit vm reset`.',
     arguments: [VMS],
@@ -77,6 +86,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
       ['vm restart web', 'ask the guest to shut down, and start it again'],
       ['vm restart web --kill', 'when the guest does not react'],
     ],
+    ending: instead<VmView>((vm) => `${vm.name} was restarted on ${hostOf(vm)}`),
     timeout: '2m',
     method: 'vm.restart',
     waits: true,
@@ -86,30 +96,36 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm reset',
+    group: 'Power',
     summary: 'Press the reset button of a VM',
     about:
       'The guest boots at once, also a paused one, without a shutdown: it may lose what it has not written to its disk.',
     arguments: [VMS],
     examples: [['vm reset web', 'when the guest hangs']],
+    ending: instead<VmView>(({ name }) => `${name} was reset`),
     timeout: '30s',
     method: 'vm.reset',
     kind: 'vm',
   },
   {
     name: 'vm pause',
+    group: 'Power',
     summary: 'Freeze a VM; its memory stays on its host',
     about: 'It stays paused until `godwit vm resume` or `godwit vm start`, or until its host reboots.',
     arguments: [VMS],
     examples: [['vm pause web', 'stop its processors']],
+    ending: VM_STATE,
     timeout: '30s',
     method: 'vm.pause',
     kind: 'vm',
   },
   {
     name: 'vm resume',
+    group: 'Power',
     summary: 'Continue a paused VM, or wake one that is asleep',
     arguments: [VMS],
     examples: [['vm resume web', 'continue where it was paused']],
+    ending: VM_STATE,
     timeout: '30s',
     method: 'vm.resume',
     kind: 'vm',

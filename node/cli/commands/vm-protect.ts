@@ -9,7 +9,7 @@ import {
 } from '../../vm/protection.ts'
 import { withImpliedKeys } from '../../vm/rule-changes.ts'
 import type { Protection } from '../../vm/spec-protection.ts'
-import type { Command, OptionRow } from '../command.ts'
+import { below, type Command, type OptionRow } from '../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
 import { untilSiteFailoverApplies } from '../waits/site-failover.ts'
 import { usage } from '../failures.ts'
@@ -18,6 +18,7 @@ import { changeRule } from '../spec-change.ts'
 import { VMS } from './arguments.ts'
 import { checkKeep } from './keep-flag.ts'
 import { confirmedRule, confirmedSiteRule } from '../losses.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 const RULE_OPTIONS: readonly OptionRow[] = [
   { flags: '--every <duration>', summary: 'make a recovery point this often: 30s, 1m, 4h, 1d' },
@@ -49,9 +50,15 @@ const RULE_OPTIONS: readonly OptionRow[] = [
   },
 ]
 
+const PROTECTION = below<Partial<Answer<'site.protect'>> & { vm?: string }>(({ site, vm, ...rule }) => {
+  const has = Object.keys(rule).length === 0 ? 'has no protection rule' : 'has the protection rule above'
+  return `${vm ?? `site ${site}`} ${has}`
+})
+
 export const PROTECT_COMMANDS: readonly Command[] = [
   {
     name: 'vm protect',
+    group: 'Protect',
     summary: 'Make recovery points of VMs regularly, or keep a synchronous copy',
     about:
       'Without options it shows the rule. Each kind of protection that you do not set or end for the VM follows the rule of its site. With --rpo 0 it waits until the copy is in sync, ' +
@@ -82,6 +89,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
       ],
       ['vm protect web --replica hill --rpo 30s --failover site', 'hill takes it over when its site is lost'],
     ],
+    ending: PROTECTION,
     timeout: '30s',
     run: protectVm,
   },
@@ -92,6 +100,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
     options: RULE_OPTIONS,
     destroys: { what: 'the protection that it ends, and the points that a shorter --keep does not keep' },
     examples: [['site protect --every 1h --keep 2d,30d', 'any hour of two days, and each day of a month']],
+    ending: PROTECTION,
     timeout: '30s',
     run: protectSite,
   },

@@ -1,10 +1,12 @@
 /** `vm replica`: lists and deletes the replicas that this peer holds. Replication is configured with `vm protect`. */
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { momentOf } from '../input/times.ts'
 import { VM } from './arguments.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { many } from '../../endpoints/status/page/phrases.ts'
 
 export const REPLICA_COMMANDS: readonly Command[] = [
   {
@@ -39,6 +41,9 @@ export const REPLICA_COMMANDS: readonly Command[] = [
       ['vm replica delete web --before 7d', 'all that are older than a week, after a question'],
       ['vm replica delete web --yes', 'all of them'],
     ],
+    ending: instead<Answer<'replica.delete'>>(
+      ({ name, points }) => `deleted ${many(points, 'recovery point')} of ${name} from this peer`,
+    ),
     timeout: '30s',
     run: remove,
   },

@@ -1,6 +1,6 @@
 /** Commands that list the recovery points of a VM, restore the VM to a point, or clone it. */
 import type { Choice, PointView } from '../../rpc/operations/points.ts'
-import type { Command, OptionRow } from '../command.ts'
+import { type Command, type OptionRow, OWN } from '../command.ts'
 import { confirmed, nameInQuestion } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -32,6 +32,7 @@ export const RESTORE_OPTIONS: readonly OptionRow[] = [
 export const VM_RESTORE_COMMANDS: readonly Command[] = [
   {
     name: 'vm points',
+    group: 'Go back in time',
     summary: 'List the recovery points of a VM',
     about: 'Every peer that can be reached is asked for those that it holds.',
     arguments: [VM],
@@ -46,6 +47,7 @@ export const VM_RESTORE_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm restore',
+    group: 'Go back in time',
     summary: 'Take a VM back to an earlier time',
     about:
       'The guest is ended, and starts again if it ran. The state that it had becomes a snapshot. It gets the disks and the hardware ' +
@@ -57,6 +59,7 @@ export const VM_RESTORE_COMMANDS: readonly Command[] = [
       ['vm restore web --at 10:42', 'as it was then, after a question'],
       ['vm restore web --at 2h --as web-old', 'a copy beside it, to look at'],
     ],
+    ending: OWN,
     timeout: '2h',
     run: (session) =>
       restore(
@@ -68,6 +71,7 @@ export const VM_RESTORE_COMMANDS: readonly Command[] = [
   {
     name: 'vm copy',
     aliases: ['clone'],
+    group: 'Create and change',
     summary: 'Make a new VM with the disks of another',
     about:
       'Both share the data that they have in common. The copy gets new MAC addresses and a new instance id, so cloud-init sets it up ' +
@@ -75,6 +79,7 @@ export const VM_RESTORE_COMMANDS: readonly Command[] = [
     arguments: [VM, { name: 'name', summary: 'of the new VM' }],
     options: [...CHOICE_OPTIONS, { flags: '--no-start', summary: 'leave it off' }, DETACH],
     examples: [['vm copy web web-2', 'as it is now, also while it runs']],
+    ending: OWN,
     timeout: '2h',
     run: (session) =>
       runJob(session, 'vm.copy', {

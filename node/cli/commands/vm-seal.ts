@@ -1,12 +1,15 @@
 /** `vm seal`: encrypts the values of a VM's secrets for an additional site, or replaces the values for a site. */
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VMS } from './arguments.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { list, view } from '../columns/column.ts'
 
 export const VM_SEAL: Command = {
   name: 'vm seal',
+  group: 'Create and change',
   summary: 'Seal the secrets of a VM for the hosts of a site',
   about:
     'A VM with secrets starts only at a site for which they are sealed. Give every secret that its user data refers to. ' +
@@ -28,6 +31,12 @@ export const VM_SEAL: Command = {
     ],
     ['vm seal web --secret pay=env:PAY_KEY', 'after it was restored at a site that cannot open them'],
   ],
+  views: {
+    'vm-sealed': view<Answer<'vm.seal'>>('name', ['name', { key: 'sites', value: (v) => list(v.sites) }]),
+  },
+  ending: instead<Answer<'vm.seal'>>(
+    ({ name, sites }) => `the secrets of ${name} are sealed for ${sites.join(', ')}`,
+  ),
   timeout: '30s',
   run: seal,
 }

@@ -1,7 +1,7 @@
 /** `vm snapshot`: creates, lists, restores and deletes snapshots, which are named recovery points. */
 import { SNAPSHOT_VMS_MAX } from '../../../protocols/limits.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead, OWN } from '../command.ts'
 import { confirmedForVms } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -35,6 +35,7 @@ export const VM_SNAPSHOT_COMMANDS: readonly Command[] = [
       ['vm snapshot create web before-upgrade', 'to go back if the upgrade fails'],
       ['vm snapshot create web,db before-upgrade', 'both at one moment'],
     ],
+    ending: OWN,
     timeout: '2h',
     run: create,
   },
@@ -59,6 +60,7 @@ export const VM_SNAPSHOT_COMMANDS: readonly Command[] = [
     options: RESTORE_OPTIONS,
     destroys: { what: 'the present state of the VM, unless --as is given' },
     examples: [['vm snapshot restore web before-upgrade', 'after a question']],
+    ending: OWN,
     timeout: '2h',
     run: (session) => restore(session, { point: session.word('snapshot') }),
   },
@@ -70,6 +72,7 @@ export const VM_SNAPSHOT_COMMANDS: readonly Command[] = [
     arguments: [VM, { ...SNAPSHOT, several: 'in turn' }],
     destroys: { what: 'the snapshots' },
     examples: [['vm snapshot delete web before-upgrade --yes', 'without a question, for scripts']],
+    ending: instead((_, { words }) => `snapshot ${words['snapshot']} of ${words['vm']} was deleted`),
     timeout: '30s',
     run: remove,
   },

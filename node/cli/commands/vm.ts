@@ -1,7 +1,7 @@
 /** Commands for VMs, except `vm create` and `vm move`. */
 import { RULES } from '../../../protocols/error-rules.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { confirmedForVms, DRY_RUN } from '../input/confirmation.ts'
 import { clean, shownWithSites } from '../../base/text.ts'
 import type { Session } from '../session.ts'
@@ -13,11 +13,13 @@ import { MAP_BRIDGE, vmMove } from './vm-move.ts'
 import { enqueue, QUEUE_FLAGS, queueFor, showWaiting } from '../queue.ts'
 import { ANSWER_MS, showOrWatch } from '../output/watch.ts'
 import { unlessOlder } from '../failures.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 export const VM_COMMANDS: readonly Command[] = [
   {
     name: 'vm list',
     aliases: ['ls', 'ps'],
+    group: 'Look',
     summary: 'List the VMs of the mesh',
     about: 'VMs of other sites are shown as their site last published them, with the age of that.',
     options: [
@@ -40,6 +42,7 @@ export const VM_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm show',
+    group: 'Look',
     summary: 'Show a VM and its spec',
     about:
       'The spec does not include the user data, which may contain passwords. Read it with --user-data, at the site of the VM.',
@@ -57,6 +60,7 @@ export const VM_COMMANDS: readonly Command[] = [
   vmMove,
   {
     name: 'vm transfer',
+    group: 'Move',
     summary: 'Take a stopped VM to another mesh that this machine has logged in to',
     about:
       'First the VM is barred from starting here, where it keeps its disks. Then all its data goes through this machine. ' +
@@ -70,12 +74,16 @@ export const VM_COMMANDS: readonly Command[] = [
     ],
     destroys: { what: "the VM's protection in this mesh, where it can no longer start" },
     examples: [['vm transfer web --to lab --start', 'to the mesh of godwit login lab']],
+    ending: instead<Answer<'vm.create'>>(
+      ({ name }, session) => `${name} was transferred to ${session.text('to')}`,
+    ),
     timeout: JOB_TIMEOUT,
     run: async (session) => (await import('../meshes/transfer.ts')).transfer(session),
   },
   {
     name: 'vm delete',
     aliases: ['rm'],
+    group: 'Create and change',
     summary: 'Delete VMs and their disks',
     about:
       'Its volumes stay. Waits until the host of the VM has deleted it. While the host is unreachable, the VM keeps its name, and is deleted when the ' +
@@ -96,11 +104,13 @@ export const VM_COMMANDS: readonly Command[] = [
       ['vm delete web db --yes', 'without a question, for scripts'],
       ['vm delete web --force', 'its host has burnt down'],
     ],
+    ending: instead((_, session) => `${session.word('vm')} was deleted`),
     timeout: '2m',
     run: remove,
   },
   {
     name: 'vm plan',
+    group: 'Look',
     summary: 'Show what this peer still has to do for its VMs',
     examples: [['vm plan', 'empty when every VM is in its wanted state']],
     lists: true,

@@ -1,5 +1,5 @@
 /** Commands that create, list, show and delete volumes. The flag that attaches a volume is in volume-flag.ts. */
-import type { Command } from '../command.ts'
+import { type Command, instead, OWN_ALONE } from '../command.ts'
 import { DRY_RUN, nameInQuestion } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
@@ -26,6 +26,7 @@ export const VOLUME_COMMANDS: readonly Command[] = [
       ['volume create data --size 20GiB', 'a blank one'],
       ['volume create old --image debian-13', 'with the content of an image'],
     ],
+    ending: instead<{ name: string }>(({ name }) => `volume ${name} was created`),
     timeout: '30s',
     run: create,
   },
@@ -77,6 +78,7 @@ export const VOLUME_COMMANDS: readonly Command[] = [
         `Delete volume ${await nameInQuestion(session, 'volume', session.word('volume'))} and its data?`,
     },
     examples: [['volume delete data --yes', 'without a question']],
+    ending: OWN_ALONE,
     timeout: '30s',
     async run(session) {
       const typed = session.word('volume')

@@ -7,7 +7,7 @@ import { describeIncomplete } from '../../vm/incomplete.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { isReportCurrent } from '../../vm/vm-marks.ts'
-import type { Command } from '../command.ts'
+import { type Command, instead } from '../command.ts'
 import { unless, usage } from '../failures.ts'
 import { isPeerAway } from '../waits/job-poller.ts'
 import type { Session } from '../session.ts'
@@ -77,6 +77,7 @@ const GOALS: Readonly<Record<string, Goal>> = {
 
 export const WAIT: Command = {
   name: 'wait',
+  group: 'Watch',
   summary: 'Wait until VMs are running, booted, stopped, healthy, complete, in sync or armed',
   about:
     'Only a current report of the host of a VM counts. The wait goes on while the VM moves or fails over, and while this peer restarts. ' +
@@ -91,6 +92,10 @@ export const WAIT: Command = {
     ['wait vm/web --for complete --timeout 8h', 'until its disks have arrived after an early start'],
     ['wait harbour/web harbour/db --for armed', 'until both would fail over'],
   ],
+  // The command says itself that a guest has booted, with its sign.
+  ending: instead<VmView>(({ name }, session) =>
+    session.text('for') === 'booted' ? undefined : `${name} is ${session.text('for')}`,
+  ),
   timeout: '5m',
   run: waitForVm,
 }

@@ -1,7 +1,7 @@
 /** Completion candidates: commands and options from their tables, names from names.json. The shell completes file names. */
 import type { Names } from '../../endpoints/control/names-file.ts'
 import { type ArgumentRow, type Command, GLOBAL_OPTIONS, type OptionRow, optionsOf } from '../command.ts'
-import { COMMANDS, NOUN_ALIASES, NOUNS } from '../commands.ts'
+import { COMMANDS, NOUNS } from '../commands.ts'
 
 export type Offer = { readonly value: string; readonly summary: string }
 
@@ -68,7 +68,7 @@ const commandAt = (path: readonly string[]): Command | undefined =>
 
 /** Resolves an alias of a command's first word, such as `node` to `peer`. */
 const nounOf = (path: readonly string[], word: string): string =>
-  (path.length === 0 && Object.keys(NOUN_ALIASES).find((noun) => NOUN_ALIASES[noun]?.includes(word))) || word
+  (path.length === 0 && Object.keys(NOUNS).find((noun) => NOUNS[noun]?.aliases?.includes(word))) || word
 
 /**
  * Returns the command words that may follow `path`. An alias is offered only once its first letter is typed, because
@@ -83,12 +83,11 @@ function nextWords(path: readonly string[], typed: string): Offer[] {
     if (value === undefined || found.has(value) || !startsWith(words, path) || !isOffered(value, command))
       continue
     const isWhole = words.length === path.length + 1
-    found.set(value, isWhole ? command.summary : (NOUNS[[...path, value].join(' ')] ?? ''))
+    found.set(value, isWhole ? command.summary : (NOUNS[[...path, value].join(' ')]?.summary ?? ''))
   }
   if (path.length === 0)
-    for (const [noun, aliases] of Object.entries(NOUN_ALIASES))
-      for (const alias of aliases)
-        if (typed !== '' && alias.startsWith(typed)) found.set(alias, NOUNS[noun] ?? '')
+    for (const { aliases = [], summary } of Object.values(NOUNS))
+      for (const alias of aliases) if (typed !== '' && alias.startsWith(typed)) found.set(alias, summary)
   return [...found].map(([value, summary]) => ({ value, summary }))
 }
 

@@ -4,7 +4,7 @@ import type { Envelope } from '../../endpoints/control/envelope.ts'
 import { csvText } from '../../base/csv.ts'
 import { clean, escapeControls, hasControls, jsonText, shownWithSites } from '../../base/text.ts'
 import { FORMATS } from '../invocation.ts'
-import type { Column, View } from '../columns/column.ts'
+import type { Column, View, Views } from '../columns/column.ts'
 import { viewOf } from '../columns/columns.ts'
 import { isBlank, isEmpty, isTelling, withoutEmpty } from './brief.ts'
 import { columnsOf } from './selection.ts'
@@ -22,6 +22,8 @@ export type Output = {
   readonly width?: number | undefined
   /** Whether a person reads the default format at a terminal, which leaves out empty and internal fields. */
   readonly isBrief?: boolean
+  /** The views in the command's row. */
+  readonly views?: Views | undefined
 }
 
 /** Parses the value of --output, such as `csv,noheader`. Returns undefined for an unknown format. */
@@ -37,6 +39,7 @@ export async function render(envelope: Envelope, output: Output): Promise<string
   const { format, header, columns: names } = output
   const { item, items, kind } = envelope
   const all = items ?? [item]
+  const view = viewOf(kind, output.views)
   switch (format) {
     case 'json':
       return `${jsonText(envelope, 2)}\n`
@@ -45,9 +48,9 @@ export async function render(envelope: Envelope, output: Output): Promise<string
     case 'yaml':
       return yamlText(envelope)
     case 'name':
-      return all.map((each) => `${clean(viewOf(kind).name(forPeople(each) as never))}\n`).join('')
+      return all.map((each) => `${clean(view.name(forPeople(each) as never))}\n`).join('')
     case 'csv': {
-      const columns = columnsOf(viewOf(kind), names, true)
+      const columns = columnsOf(view, names, true)
       const titles = header ? [columns.map(({ key }) => key)] : []
       const rows = all.map((each) => columns.map(({ value }) => value(each as never)))
       return csvText([...titles, ...rows])
@@ -55,13 +58,13 @@ export async function render(envelope: Envelope, output: Output): Promise<string
     case 'table':
     case 'wide': {
       const columns = columnsOf(
-        viewOf(kind),
+        view,
         names,
         format === 'wide' || (items === undefined && names === undefined),
         items,
       )
       if (items !== undefined) return list(items.map(forPeople), columns, output)
-      return single(viewOf(kind), item as never, columns, output)
+      return single(view, item as never, columns, output)
     }
     default:
       return format satisfies never

@@ -1,6 +1,6 @@
 /** Filters, sorts and pages the items of a list. */
 import { GodwitError } from '../../../protocols/errors.ts'
-import type { Cell, Column, View } from '../columns/column.ts'
+import type { Cell, Column, View, Views } from '../columns/column.ts'
 import { identity, viewOf } from '../columns/columns.ts'
 import { usage } from '../failures.ts'
 
@@ -22,9 +22,14 @@ export type Page = { readonly items: readonly unknown[]; readonly nextPageToken:
  * Returns one page of the filtered and sorted items.
  * @throws GodwitError USAGE for an unknown key, even if the list is empty. The error lists the known keys.
  */
-export async function select(kind: string, all: readonly unknown[], selection: Selection): Promise<Page> {
+export async function select(
+  kind: string,
+  all: readonly unknown[],
+  selection: Selection,
+  views?: Views,
+): Promise<Page> {
   const { filters, labels, limit, pageToken, project, sortBy } = selection
-  const view = viewOf(kind)
+  const view = viewOf(kind, views)
   const isField = async (key: string): Promise<boolean> =>
     all.some((item) => Object.hasOwn(item as Item, key)) || (await fieldsOf(kind)).includes(key)
   /** Returns a function that reads the column `key` of an item, or else its JSON field of that name. */

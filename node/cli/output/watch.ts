@@ -110,12 +110,12 @@ async function changes(
   all: Item[],
   before: Map<string, string>,
 ): Promise<Map<string, string>> {
-  const { items } = await select(kind, all, session.selection())
+  const { items } = await select(kind, all, session.selection(), session.views)
   const say = (change: string, item: unknown): void =>
     session.io.out(`${jsonText({ schema: SCHEMA, kind, change, item })}\n`)
   const now = new Map<string, string>()
   for (const item of items as readonly Item[]) {
-    const id = identity(viewOf(kind), item)
+    const id = identity(viewOf(kind, session.views), item)
     const { ageMs: _, rttMs: __, ...rest } = item
     const text = JSON.stringify(rest)
     now.set(id, text)

@@ -1,7 +1,6 @@
 /** Walks the table of commands: one that destroys something acts neither without --yes, nor on a guessed name. */
 import test, { type ExecutionContext } from 'ava'
 import { COMMANDS } from '../../../node/cli/commands.ts'
-import { ENDINGS } from '../../../node/cli/output/endings.ts'
 import type { Answer, Method } from '../../../node/rpc/operations.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { ON_REAL_MACHINES } from '../../e2e/destroying-commands.ts'
@@ -92,7 +91,8 @@ test('every command that changes something is known to destroy something, or not
   const cases = { ...DESTROYING, ...AFTER_A_LOSS, ...AFTER_A_MOVE }
   const withCases = [...Object.keys(cases), ...ON_REAL_MACHINES]
   t.deepEqual(destroying.map(({ name }) => name).toSorted(), withCases.toSorted())
-  const others = Object.keys(ENDINGS).filter((name) => !withCases.includes(name))
+  const changing = COMMANDS.filter(({ ending }) => ending !== undefined).map(({ name }) => name)
+  const others = changing.filter((name) => !withCases.includes(name))
   t.deepEqual(others.toSorted(), HARMLESS.split(', ').toSorted())
   for (const { arguments: words = [], name, options = [] } of destroying) {
     t.true(

@@ -1,20 +1,26 @@
 /** What a newcomer reads first: the lists of commands, and `status`. */
 import test from 'ava'
-import { COMMANDS } from '../../../node/cli/commands.ts'
-import { DAILY, HELP_GROUPS } from '../../../node/cli/help.ts'
+import { COMMANDS, NOUNS } from '../../../node/cli/commands.ts'
+import { DAILY } from '../../../node/cli/help.ts'
 import { runCli } from '../../../node/cli/program.ts'
 import { madeMesh } from '../endpoints/status/made-mesh.ts'
 import { fakeIo, served, statusView, type } from './support.ts'
+import { HELP_GROUPS } from '../../../node/cli/command.ts'
 
 const SCREEN_LINES = 24
 const linesOf = (text: string): number => text.trimEnd().split('\n').length
 
 test('each command of a grouped list has one group', (t) => {
   const names = COMMANDS.map(({ name }) => `godwit ${name} `)
-  for (const [path, groups] of Object.entries(HELP_GROUPS)) {
-    const below = names.filter((name) => name.startsWith(`${path} `))
-    const words = new Set(below.map((name) => name.slice(path.length + 1).split(' ')[0] ?? ''))
-    t.deepEqual(Object.values(groups).join(' ').split(' ').sort(), [...words].sort())
+  const titles: Readonly<Record<string, readonly string[]>> = HELP_GROUPS
+  const rows = { ...NOUNS, ...Object.fromEntries(COMMANDS.map((row) => [row.name, row])) }
+  for (const name of names) {
+    const words = name.trim().split(' ')
+    for (let at = 1; at < words.length; at++) {
+      const row = rows[words.slice(1, at + 1).join(' ')]
+      const allowed: readonly unknown[] = titles[words.slice(0, at).join(' ')] ?? [undefined]
+      t.true(row !== undefined && allowed.includes(row.group), name)
+    }
   }
   for (const [daily] of DAILY)
     t.true(
@@ -28,7 +34,7 @@ test('godwit alone fits a screen, and its help has the daily commands first', as
   const help = fakeIo()
   t.deepEqual([await runCli([], alone), await runCli(['--help'], help)], [2, 0])
   t.true(linesOf(alone.stderr) <= SCREEN_LINES)
-  t.regex(help.stdout, /Every day:\n {2}status [^]*Run workloads:\n {2}vm [^]*Options:/)
+  t.regex(help.stdout, /Every day:\n {2}status [^]*Run workloads:\n {2}run [^]*\n {2}vm [^]*Options:/)
 })
 
 test('status fits a screen with any number of problems, and -o wide has all', async (t) => {

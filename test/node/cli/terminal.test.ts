@@ -1,7 +1,6 @@
 /** What a person reads at a terminal, and what a pipe keeps. */
 import test from 'ava'
 import { COMMANDS } from '../../../node/cli/commands.ts'
-import { ENDINGS } from '../../../node/cli/output/endings.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { fakeIo, jobView, type Replies, served, type, vmView } from './support.ts'
 import { summary } from '../../../node/cli/output/job-summary.ts'
@@ -32,20 +31,23 @@ test('every command that changes something has an ending', (t) => {
   const changing = COMMANDS.map(({ name }) => name).filter(
     (name) => !/^sim | (list|show)$/.test(name) && !WITHOUT_ENDING.includes(name),
   )
-  t.deepEqual([...new Set(changing).symmetricDifference(new Set(Object.keys(ENDINGS)))], [])
+  t.deepEqual(
+    COMMANDS.filter(({ ending }) => ending !== undefined).map(({ name }) => name),
+    changing,
+  )
 })
 
 test('no command shows an empty or internal field, and none that changes something ends with a field', async (t) => {
   // These commands would wait, or use the files or the network of this machine.
   const skipped =
     /^(ui|top|doctor|sim .*|config .*|image kernel|vm (export|import|console|exec|ssh|forward))$/
-  for (const { arguments: words = [], isLocal, name, options = [], worksOn } of COMMANDS) {
+  for (const { arguments: words = [], ending, isLocal, name, options = [], worksOn } of COMMANDS) {
     if (isLocal || worksOn || skipped.test(name)) continue
     const yes = options.some(({ flags }) => flags.includes('--yes')) ? ['--yes'] : []
     const screen = await screenOf([name, ...words.map(() => 'web'), ...yes].join(' '))
     t.notRegex(screen, /^[a-z ]+: +-$|^(epoch|host id):|undefined/m, name)
     // Without a file, `site prices` only reads.
-    if (name in ENDINGS && name !== 'site prices')
+    if (ending !== undefined && name !== 'site prices')
       t.notRegex(screen.split('\n').at(-1) ?? '', /^$|\S {2}/, name)
   }
 })
