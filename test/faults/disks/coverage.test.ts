@@ -2,7 +2,7 @@ import test from 'ava'
 import { EXCEPTIONS, leftOut, used } from './coverage.ts'
 import { layoutOf } from './layout.ts'
 
-test('every operation that changes something is used by a step of the disks lab, or is excused', (t) => {
+test('every operation that may change a disk is used by a step of the disks lab, or is excused', (t) => {
   t.deepEqual(
     leftOut(),
     [],

@@ -1,47 +1,29 @@
-/** Which operations take part in the lab. Every operation that changes something is used by a step, or is excused here. */
+/** Which operations take part in the lab. Every operation that changes a subject with disks is used by a step, or is excused here. */
 import { type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import { STEPS } from './steps/all.ts'
 
-/** The operations that take no part, by the reason. */
+/** The subjects that have no disks. The name of an operation begins with its subject, as `token.create` does. */
+const WITHOUT_DISKS = [
+  'alert',
+  'network',
+  'operator',
+  'policy',
+  'project',
+  'raft',
+  'recovery-key',
+  'signature',
+  'token',
+]
+
+/** The operations of other subjects that take no part, by the reason. */
 export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
-  'They change who may do what, and no disk.': [
-    'token.create',
-    'token.create-viewer',
-    'token.create-operator',
-    'token.revoke',
-    'operator.set',
-    'operator.remove',
-    'signature.present',
-    'project.create',
-    'project.set',
-    'project.delete',
-    'site.limit',
-    'site.grant',
-    'vm.seal',
-  ],
-  'They change networks, votes, labels, budgets or alerts, and no disk.': [
-    'network.create',
-    'network.delete',
-    'network.publish',
-    'network.unpublish',
-    'network.route',
-    'network.join',
-    'network.leave',
-    'network.rule.add',
-    'network.rule.remove',
-    'network.rule.default',
-    'raft.confirm',
-    'recovery-key.set',
-    'recovery-key.revoke',
+  'They change who may do what, and no disk.': ['site.limit', 'site.grant', 'vm.seal'],
+  'They change addresses, votes, labels or budgets, and no disk.': [
     'peer.address',
     'site.recover.mesh',
-    'raft.transfer',
     'site.witness',
     'peer.label',
     'site.overdraw',
-    'alert.test',
-    'policy.apply',
-    'policy.rollback',
   ],
   'It only changes which repositories a peer lists.': ['backup.disconnect'],
   'They lead into a guest, which then writes its disks as any guest does.': [
@@ -66,7 +48,6 @@ export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
   'They end a host or a site for good, and the lab has none to spare. The chain does that with real peers.': [
     'peer.remove',
     'site.remove',
-    'token.create-spare',
   ],
   'They read chunks as an export does, for a program outside the mesh: a BitTorrent client or libguestfs.': [
     'image.publish',
@@ -79,11 +60,14 @@ export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
     ['vm.import'],
 }
 
-/** The operations that change something, and that neither a step nor an exception names. */
+const mayHaveDisks = (method: string): boolean =>
+  !WITHOUT_DISKS.some((subject) => method.startsWith(`${subject}.`))
+
+/** The operations that may change a disk, and that neither a step nor an exception names. */
 export function leftOut(): string[] {
   const named = new Set<string>([...used(), ...Object.values(EXCEPTIONS).flat()])
   return Object.entries(OPERATIONS).flatMap(([method, { changes }]) =>
-    changes && !named.has(method) ? method : [],
+    changes && mayHaveDisks(method) && !named.has(method) ? method : [],
   )
 }
 
