@@ -1,8 +1,19 @@
 /** The commands and flags in help, grouped by task. A test checks that each command of a grouped list has one group. */
 import type { Command as Parser } from 'commander'
-import { type Command, HELP_GROUPS, longOf, type OptionRow, optionsOf } from './command.ts'
+import { type Command, EXIT_CODES, HELP_GROUPS, longOf, type OptionRow, optionsOf } from './command.ts'
 import { CONFIG_OPTIONS } from './config-options.ts'
 import { COMMANDS, NOUNS } from './commands.ts'
+
+/** The commands that a new host begins with. */
+const FIRST_STEPS: Rows = [
+  ['init', 'Create a mesh: godwit init --site harbour'],
+  ['join', 'Add this host to a mesh'],
+]
+
+const MORE_HELP: Rows = [
+  ['godwit COMMAND --help', 'Show the examples and options of a command'],
+  ['godwit help --all', 'List all commands, shared options and exit statuses'],
+]
 
 /** The everyday commands, which the help lists first. */
 export const DAILY: readonly (readonly [command: string, does: string])[] = [
@@ -41,7 +52,7 @@ export const TASKS: Command['examples'] = [
 /** A command with more options than this lists its rarer ones in groups. */
 const UNGROUPED_MAX = 20
 const COMMON = 'Options'
-const CONFIGURATION = 'Keys of the configuration'
+export const CONFIGURATION = 'Keys of the configuration'
 /** The groups of the rarer options. An option that no group names is a common one. */
 const OPTION_GROUPS: Readonly<Record<string, RegExp>> = {
   Hardware:
@@ -100,7 +111,34 @@ export function groupsOf(parser: Parser): [title: string, commands: Parser[]][] 
   ])
 }
 
-/** Returns the lists for `--help`, with every command and its summary. */
+/** Returns `godwit --help`, which fits on one screen. `godwit help --all` has the rest. */
+export const shortHelp = (program: Parser, columns: number): string =>
+  [
+    'Usage: godwit [options] [command]\n',
+    `${program.description()}\n`,
+    list('First steps', FIRST_STEPS, columns),
+    list('Every day', DAILY, columns),
+    list('More', MORE_HELP, columns),
+  ].join('\n')
+
+/** Returns the end of `godwit help --all`. */
+export const remoteUseAndExits = (): string =>
+  `
+From another machine, after godwit login:
+  godwit --peer HOST COMMAND
+  godwit --mesh NAME COMMAND
+
+Exit status:
+${EXIT_CODES.map(([code, meaning]) => `  ${String(code).padStart(3)}  ${meaning}\n`).join('')}`
+
+/** Returns the text that stands for the keys of the configuration in the help of a command. */
+export const configurationLink = (name: string): string =>
+  `
+${CONFIGURATION}:
+  Every key is also an option. docs/reference/config.md explains them, and
+  godwit help ${name} --all lists them.`
+
+/** Returns the lists of the commands below a parser, each with its summary. */
 export function commandLists(parser: Parser, columns: number): string {
   const rowOf = (each: Parser) => [each.name(), each.summary() || each.description()] as const
   const groups = groupsOf(parser) ?? [['Commands', parser.commands] as const]
@@ -125,7 +163,8 @@ export function overview(parser: Parser, columns: number): string {
           list('All commands', groups, columns),
         ]
   const title = parser.parent === null ? [] : [`${parser.description()}\n`]
-  return [...title, ...lists, `Usage: ${path} COMMAND; --help explains each\n`].join('\n')
+  const more = parser.parent === null ? 'godwit help --all' : '--help'
+  return [...title, ...lists, `Usage: ${path} COMMAND; ${more} explains each\n`].join('\n')
 }
 
 function list(title: string, rows: Rows, columns: number): string {

@@ -4,22 +4,24 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { CONFIG_KEYS, type Flags } from '../base/config/config-keys.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
-import {
-  aboutOf,
-  camel,
-  type Command,
-  EXIT_CODES,
-  GLOBAL_OPTIONS,
-  type OptionRow,
-  placeholder,
-} from './command.ts'
+import { aboutOf, camel, type Command, GLOBAL_OPTIONS, type OptionRow, placeholder } from './command.ts'
 import type { Io, Values } from './invocation.ts'
 import { COMMANDS, NOUNS } from './commands.ts'
 import { envelopeOf, printError, usage } from './failures.ts'
 import { askUntilTimeout } from './waits/long-request.ts'
 import { Session } from './session.ts'
 import { enqueue, QUEUE_FLAGS, queueFor } from './queue.ts'
-import { commandLists, optionGroups, overview, pathOf, withExamples } from './help.ts'
+import {
+  commandLists,
+  CONFIGURATION,
+  configurationLink,
+  optionGroups,
+  overview,
+  pathOf,
+  remoteUseAndExits,
+  shortHelp,
+  withExamples,
+} from './help.ts'
 import { failureAsTyped, withFullName } from './output/hints.ts'
 import { withStartCommand } from './start-command.ts'
 import { checkDestinations } from './input/destinations.ts'
@@ -45,7 +47,7 @@ export async function runCli(typed: readonly string[], machine: Io): Promise<num
       usage('--mesh names no login', 'godwit mesh list')
     const program = buildProgram(io, commandsFor(own), async (command, parser) => {
       session = sessionOf(await ioFor(command, parser, io), command, parser)
-      exit = await perform(session, command, program)
+      exit = await perform(session, command)
     })
     await program.parseAsync([...schemaless(own), ...passed], { from: 'user' })
     return exit
@@ -118,14 +120,14 @@ async function ioFor(command: Command, parser: Parser, io: Io): Promise<Io> {
 const takesValue = (word: string): boolean =>
   GLOBAL_OPTIONS.some(({ flags }) => flags.includes('<') && flags.split(/[ ,]+/).includes(word))
 
-async function perform(session: Session, command: Command, program: Parser): Promise<number> {
+async function perform(session: Session, command: Command): Promise<number> {
   if (command.worksOn !== undefined && (session.io.env['GODWIT_PEER'] ?? '') !== '')
     usage(
       `godwit ${command.name} works on ${command.worksOn}: type it there, without --peer, --mesh and their variables`,
     )
   if (command.isLocal === true && session.has('watch'))
     usage(`godwit ${command.name} asks no peer, so it takes no --watch`)
-  if (command.name === 'help') return help(session, program)
+  if (command.name === 'help') return help(session)
   checkDestinations(session, command)
   if (command.force !== undefined && session.has('force')) {
     const { agreed, isAtTerminal } = await import('./input/confirmation.ts')
@@ -180,13 +182,13 @@ async function carryOut(session: Session, command: Command): Promise<number> {
   return 0
 }
 
-async function help(session: Session, program: Parser): Promise<number> {
+async function help(session: Session): Promise<number> {
   if (session.values['json'] === true) {
     const { commandTree } = await import('./output/tree.ts')
     session.io.out(`${JSON.stringify(commandTree(), null, 2)}\n`)
     return 0
   }
-  let at = program
+  let at = buildProgram(session.io, COMMANDS, () => Promise.resolve(), session.has('all'))
   for (const word of [session.words['noun'], session.words['verb']]) {
     if (word === undefined) break
     const found = at.commands.find((each) => each.name() === word || each.aliases().includes(word))
@@ -210,17 +212,30 @@ function commandsFor(argv: readonly string[]): readonly Command[] {
   let first = 0
   while (takesValue(argv[first] ?? '')) first += 2
   const typed = COMMANDS.find(({ name }) => name.split(' ').every((word, at) => argv[first + at] === word))
-  if (typed === undefined || typed.name === 'help') return COMMANDS
+  if (typed === undefined) return COMMANDS
   return COMMANDS.filter(({ name }) => `${name} `.startsWith(`${typed.name} `))
 }
 
-function buildProgram(io: Io, commands: readonly Command[], dispatch: Dispatch): Parser {
+/** @param hasWholeHelp Whether the help leaves nothing out, as with `help --all`. */
+function buildProgram(
+  io: Io,
+  commands: readonly Command[],
+  dispatch: Dispatch,
+  hasWholeHelp = false,
+): Parser {
   const program = new Parser('godwit')
   program
     .description('Runs virtual machines on the peers of a mesh, and moves them between sites.')
     .version(VERSION, '--version', 'print the version of this program')
     .helpCommand(false)
-    .configureHelp({ showGlobalOptions: true, formatHelp: withLists })
+    .configureHelp({
+      showGlobalOptions: true,
+      // The parsers of nouns inherit this function.
+      formatHelp(parser, helper) {
+        if (parser !== program) return withLists(parser, helper)
+        return hasWholeHelp ? withLists(parser, helper) + remoteUseAndExits() : shortHelp(parser, io.columns)
+      },
+    })
     .configureOutput({
       writeOut: (text) => io.out(text),
       // Commander's error output is suppressed, because runCli prints the errors.
@@ -228,13 +243,10 @@ function buildProgram(io: Io, commands: readonly Command[], dispatch: Dispatch):
       getOutHelpWidth: () => io.columns,
       outputError: () => {},
     })
-    .addHelpText(
-      'after',
-      `\nFrom another machine, after godwit login:\n  godwit --peer HOST COMMAND\n  godwit --mesh NAME COMMAND\n\nExit status:\n${EXIT_CODES.map(([code, meaning]) => `  ${String(code).padStart(3)}  ${meaning}\n`).join('')}`,
-    )
   for (const row of GLOBAL_OPTIONS) if (row.isFirst !== true) program.addOption(optionOf(row))
   guard(program)
-  for (const command of commands) add(parentOf(program, command.name), command, io.columns, dispatch)
+  for (const command of commands)
+    add(parentOf(program, command.name), command, { columns: io.columns, hasWholeHelp }, dispatch)
   return program
 }
 
@@ -266,7 +278,12 @@ function parentOf(program: Parser, name: string): Parser {
   }, program)
 }
 
-function add(parent: Parser, command: Command, columns: number, dispatch: Dispatch): void {
+function add(
+  parent: Parser,
+  command: Command,
+  { columns, hasWholeHelp }: { columns: number; hasWholeHelp: boolean },
+  dispatch: Dispatch,
+): void {
   const { aliases = [], arguments: words = [], examples, name, summary } = command
   const about = aboutOf(command)
   const parser = parent.command(name.split(' ').at(-1) ?? name)
@@ -275,8 +292,11 @@ function add(parent: Parser, command: Command, columns: number, dispatch: Dispat
     .summary(summary)
     .description(about === '' ? summary : `${summary}.\n\n${about}`)
   for (const row of words) parser.argument(placeholder(row), row.summary)
-  for (const [title, rows] of optionGroups(command))
-    for (const row of rows) parser.addOption(optionOf(row).helpGroup(`${title}:`))
+  for (const [title, rows] of optionGroups(command)) {
+    const isLinked = title === CONFIGURATION && rows.length > 0 && !hasWholeHelp
+    for (const row of rows) parser.addOption(optionOf(row).helpGroup(`${title}:`).hideHelp(isLinked))
+    if (isLinked) parser.addHelpText('after', configurationLink(name))
+  }
   parser.configureHelp({
     showGlobalOptions: true,
     formatHelp: (_, helper) => withExamples(withLists(parser, helper), examples, columns),

@@ -98,8 +98,10 @@ export const TOOL_COMMANDS: readonly Command[] = [
       { name: 'noun', summary: 'a command, or its first word', optional: true },
       { name: 'verb', summary: 'its second word', optional: true },
     ],
+    options: [{ flags: '--all', summary: 'leave nothing out: every command, or every option of a command' }],
     examples: [
       ['help vm create', 'the same as vm create --help'],
+      ['help --all', 'every command, the shared options and the exit statuses'],
       ['help --json', 'every command with its arguments and options'],
     ],
     // This does nothing, because program.ts prints the help from the parser.

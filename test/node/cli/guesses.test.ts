@@ -124,8 +124,8 @@ test('help begins with the examples and the common flags', async (t) => {
     stdout,
     /^Usage: .*\n\n.*\n\nExamples:\n[^]*\nOptions:[^]* --memory <[^]*\nHardware:[^]* --barred </,
   )
-  t.regex((await typed('--help')).stdout, /Common tasks:/)
-  t.notRegex((await typed('init --help')).stdout, /(?<!listen|announce) <multiaddr>/)
+  t.regex((await typed('help --all')).stdout, /Common tasks:/)
+  t.notRegex((await typed('help init --all')).stdout, /(?<!listen|announce) <multiaddr>/)
 })
 
 test('run imports an image from its registry only if no site can have it', async (t) => {

@@ -8,6 +8,7 @@ import { fakeIo, served, statusView, type } from './support.ts'
 import { HELP_GROUPS } from '../../../node/cli/command.ts'
 
 const SCREEN_LINES = 24
+const HELP_LINES_MAX = 35
 const linesOf = (text: string): number => text.trimEnd().split('\n').length
 
 test('each command of a grouped list has one group', (t) => {
@@ -29,12 +30,36 @@ test('each command of a grouped list has one group', (t) => {
     )
 })
 
-test('godwit alone fits a screen, and its help has the daily commands first', async (t) => {
+async function helpOf(line: string): Promise<string> {
+  const io = fakeIo({ columns: 80 })
+  await runCli(line.split(' '), io)
+  return io.stdout
+}
+
+test('godwit alone fits a screen, and so does its help', async (t) => {
   const alone = fakeIo()
-  const help = fakeIo()
+  const help = fakeIo({ columns: 80 })
   t.deepEqual([await runCli([], alone), await runCli(['--help'], help)], [2, 0])
   t.true(linesOf(alone.stderr) <= SCREEN_LINES)
-  t.regex(help.stdout, /Every day:\n {2}status [^]*Run workloads:\n {2}run [^]*\n {2}vm [^]*Options:/)
+  t.true(linesOf(help.stdout) <= HELP_LINES_MAX)
+  t.regex(help.stdout, /^ {2}init [^]*^ {2}join [^]*Every day:\n {2}status [^]*godwit help --all/m)
+  t.is(await helpOf('help'), help.stdout)
+})
+
+test('help --all has the daily commands first, and then every first word', async (t) => {
+  const help = await helpOf('help --all')
+  t.regex(help, /Every day:\n {2}status [^]*Run workloads:[^]*Options:[^]*Exit status:/)
+  for (const { name } of COMMANDS) t.true(help.includes(`\n  ${name.split(' ')[0]} `), name)
+})
+
+test('the help of a command links to the keys of the configuration, and lists them only with --all', async (t) => {
+  for (const name of ['init', 'join', 'doctor', 'up']) {
+    const help = await helpOf(`${name} --help`)
+    t.true(help.includes(`godwit help ${name} --all`), name)
+    t.notRegex(help, /--mark-dir </)
+    t.regex(await helpOf(`help ${name} --all`), /--mark-dir </)
+  }
+  t.notRegex(await helpOf('vm create --help'), /Keys of the configuration/)
 })
 
 test('status fits a screen with any number of problems, and -o wide has all', async (t) => {

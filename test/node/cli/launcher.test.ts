@@ -61,7 +61,7 @@ test('version, and help for every command', async (t) => {
     help.out,
     /Usage: godwit vm move\|mv \[options\] <vm...>[\s\S]*Examples:\n[\s\S]* {2}godwit vm move web --to hill\n/,
   )
-  t.regex((await run(['--help'])).out, /Exit status:\n {4}0 {2}done[\s\S]*130 {2}interrupted/)
+  t.regex((await run(['help', '--all'])).out, /Exit status:\n {4}0 {2}done[\s\S]*130 {2}interrupted/)
 })
 
 test('an older Node starts a newer one, and passes on its streams and exit status', async (t) => {
