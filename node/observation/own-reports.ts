@@ -39,8 +39,7 @@ import type { HostFacts } from './history/host-facts.ts'
 import { joinLinks, type SiteLink } from './link-meter.ts'
 import type { SiteTraffic } from './site-traffic.ts'
 import type { RouterFault, Routers } from '../drivers/network/router.ts'
-import { percentComplete } from '../vm/incomplete.ts'
-import { type ConfirmedCopy, type IncompleteMark, marksOf, type VmMarks } from '../vm/vm-marks.ts'
+import { MARK_ROWS, marksOf, type VmMarks } from '../vm/vm-marks.ts'
 import { DISK_ALARMS } from './history/disk-trend.ts'
 import { fleetReports } from '../state/site-fleets.ts'
 import { inProject, projectOf } from '../state/projects.ts'
@@ -273,25 +272,16 @@ const diskAlarms = (
   (diskTrend?.fullMs ?? Infinity) - wallMs < DISK_ALARMS.dueMs,
 ]
 
-const PROGRESS_STEP_PERCENT = 5
-
 /**
- * A JSON replacer that removes values that change all the time. `safeAt` changes with each replica, and `why` with each
- * attempt, so only their presence counts. For a lasting fault of a copy, a late replica or a VM that is down, other
+ * A JSON replacer that removes values that change all the time. A mark's row says which part of it lasts. `why` changes
+ * with each attempt, so only its presence counts. For a lasting fault of a copy, a late replica or a VM that is down, other
  * sites choose their advice by `cause`, so there the cause counts. Its `image` may be another one at each attempt.
- * A general cause stands for many reasons, so the words of its `why` count too, without their figures. The progress of
- * an incomplete VM counts in steps, because other sites would otherwise show its first figure for hours.
+ * A general cause stands for many reasons, so the words of its `why` count too, without their figures.
  */
 function lastingFacts(this: Record<string, unknown>, key: string, value: unknown): unknown {
-  if (key === 'safeAt' || key === 'image') return value !== undefined
-  if (key === 'copies')
-    return (value as ConfirmedCopy[] | undefined)?.map(({ holder, isCurrent }) => [holder, isCurrent])
-  if (key === 'incomplete' && value !== undefined) {
-    const mark = value as IncompleteMark
-    const step = Math.floor(percentComplete(mark) / PROGRESS_STEP_PERCENT)
-    // The first estimate of the time that is left is rough, so it counts whenever it has doubled or halved.
-    return [step, Math.round(Math.log2(mark.leftMs ?? 1)), 'stalled' in mark, mark.isFull]
-  }
+  const row = MARK_ROWS.get(key)
+  if (row?.lasting !== undefined && value !== undefined) return row.lasting(value)
+  if (key === 'image') return value !== undefined
   if (key !== 'cause' && key !== 'why') return value
   const { cause, kind, since, state } = this
   const isLasting = since !== undefined || kind === 'late' || state === 'failed' || state === 'stopped'

@@ -1,5 +1,5 @@
 /** Describes the state of a VM's synchronous copy, for the CLI, the status page and the list of problems. */
-import type { CopyMark } from './vm-marks.ts'
+import type { CopyMark } from './mark-types.ts'
 import { because, type Reason } from '../../protocols/causes.ts'
 import { spelled, type Words } from '../../protocols/phrases.ts'
 

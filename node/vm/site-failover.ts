@@ -1,6 +1,6 @@
 /** Describes a failover between sites for operators: its price, what it needs, and a VM's state in it. */
 import type { CauseCode } from '../../protocols/causes.ts'
-import type { SiteFailoverMark } from './vm-marks.ts'
+import type { SiteFailoverMark } from './mark-types.ts'
 
 /** The length of the lease. The console's page uses this file, and cannot import protocols/limits.ts. */
 const LEASE = '30 s'

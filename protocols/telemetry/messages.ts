@@ -42,6 +42,7 @@ import {
   type Of,
   optional,
   record,
+  type RecordOf,
   text,
 } from '../shape.ts'
 import { COPY_STATES } from '../pairs.ts'
@@ -259,8 +260,9 @@ const VM_STATES = [
 ] as const
 const vmState = known('unknown', ...VM_STATES)
 
-/** The fields that flag unusual conditions of a VM. */
+/** The fields that flag unusual conditions of a VM. Each has a row in node/vm/vm-marks.ts. */
 const vmMarks = {
+  /** The cause of the VM's `why`. */
   cause,
   /** Whether an operation of the host on this VM is taking much longer than it should. */
   slow: optional(boolean),
@@ -270,7 +272,7 @@ const vmMarks = {
   asRoot: optional(boolean),
   /** Set if the VM's owner accepts that it has no copy. */
   expendable: optional(boolean),
-  /** Why the guest can reach its host's loopback: `until-restart` or `host-lacks`. */
+  /** Why the guest can reach its host's loopback: `until-restart`, `host-lacks`, or a code of a later release. */
   loopbackOpen: optional(text(32)),
   /** A device that the VM should have, but without which its guest is running. */
   deviceFault: optional(deviceFault),
@@ -285,8 +287,11 @@ const vmMarks = {
         kind: known('backup', 'replica'),
         holder: peerId,
         atMs: counter,
+        /** Whether the VM has been off since that point. */
         isCurrent: optional(boolean),
+        /** Whether the copy is in a bucket, and so on no host. */
         isRemote: optional(boolean),
+        /** Whether it cannot be confirmed at present, as after a restart, or while a repository has a fault. */
         isUnconfirmed: optional(boolean),
       }),
       2 * REPLICA_TARGETS_MAX,
@@ -315,6 +320,7 @@ const vmMarks = {
       totalBytes: counter,
       leftMs: optional(counter),
       stalled: optional(clipped(UNPROTECTED_WHY_MAX)),
+      /** Whether the download has stalled because the host's disk or its quota for images is full. */
       isFull: optional(boolean),
     }),
   ),
@@ -329,10 +335,12 @@ const vmMarks = {
   copy: optional(
     record({
       state: known(...COPY_STATES),
+      /** The name of the standby, or empty if there is none. */
       at: text(64, 0),
       why: clipped(UNPROTECTED_WHY_MAX),
       cause,
       isAutomatic: optional(boolean),
+      /** The time since which the copy has not met the VM's spec. It is absent for the first seconds, which are no problem. */
       since: optional(text(32)),
     }),
   ),
@@ -351,6 +359,7 @@ const vmMarks = {
       at: text(128, 0),
       why: clipped(UNPROTECTED_WHY_MAX),
       cause,
+      /** The time since which the VM has waited or has not been armed. It is absent for the first seconds. */
       since: optional(text(32)),
     }),
   ),
@@ -502,6 +511,7 @@ export const digest = codec(
 
 export type HostSample = Of<typeof hostSample>
 export type Abilities = Of<typeof abilities>
+export type SentMarks = RecordOf<typeof vmMarks>
 export type Sample = ReturnType<typeof sample.decode>
 export type Digest = ReturnType<typeof digest.decode>
 export type WriteFault = Of<typeof writeFault>

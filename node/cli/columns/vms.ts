@@ -3,14 +3,13 @@ import { humanBytes, span } from '../../../protocols/amounts.ts'
 import type { LeftBehind } from '../../vm/imports/foreign-vm.ts'
 import type { MoveForecast, Range, VmView } from '../../rpc/views.ts'
 import type { GuestAddresses } from '../../drivers/guest-access/addresses.ts'
-import { describeCopy } from '../../vm/copy-advice.ts'
-import { describeSiteFailover } from '../../vm/site-failover.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
-import { sizeOf } from '../../vm/vm-marks.ts'
+import { MARK_ROWS, rowsOf, sizeOf } from '../../vm/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { humanDuration, humanRange } from '../output/human.ts'
 import {
   bytes,
+  type Column,
   fullName,
   hostOf,
   list,
@@ -29,6 +28,30 @@ import { STALE_MS } from '../../../protocols/limits.ts'
 import { describeLoss } from '../../vm/loss.ts'
 
 const tenths = shownAs((value: number) => value.toFixed(1), { right: true })
+
+/** The columns that the rows of marks ask for. */
+const MARK_KEYS = [
+  ...new Set(MARK_ROWS.values().flatMap(({ column }) => (column ? [column.key] : []))),
+].sort()
+
+function markColumn(key: string): Column<VmView> {
+  const cellsOf = (v: VmView) =>
+    rowsOf(v).flatMap(({ mark: own, row: { column } }) => {
+      if (column?.key !== key) return []
+      const value = column.value(own)
+      return { value, text: column.text?.(own) ?? value }
+    })
+  return {
+    key,
+    wide: true,
+    isSparse: true,
+    value: (v) => cellsOf(v)[0]?.value ?? null,
+    text: (v) =>
+      cellsOf(v)
+        .map(({ text }) => text)
+        .join('; ') || '-',
+  }
+}
 
 const vm = view<VmView>(fullName, [
   'name',
@@ -80,17 +103,7 @@ const vm = view<VmView>(fullName, [
         .filter(Boolean)
         .join(', ') || '-',
   },
-  {
-    key: 'failover',
-    wide: true,
-    isSparse: true,
-    value: (v) => (v.copy ?? v.siteFailover)?.state ?? null,
-    text: ({ copy, siteFailover }) =>
-      [copy && describeCopy(copy), siteFailover && `site: ${describeSiteFailover(siteFailover)}`]
-        .filter(Boolean)
-        .join('; ') || '-',
-  },
-  { key: 'health', wide: true, isSparse: true, value: (v) => v.health?.state ?? null },
+  ...MARK_KEYS.map(markColumn),
   project,
   {
     key: 'runtime',

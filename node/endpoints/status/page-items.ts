@@ -6,11 +6,9 @@ import { plainText } from '../../base/events/plain-text.ts'
 import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '../../rpc/views.ts'
 import type { FleetSiteView, FleetView } from '../../rpc/operations/rollouts.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
-import { copyFaultOf, describeCopy } from '../../vm/copy-advice.ts'
-import { describeSiteFailover } from '../../vm/site-failover.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
 import { describeLoss, type Loss, replicaAt } from '../../vm/loss.ts'
-import { sizeOf } from '../../vm/vm-marks.ts'
+import { linesOf, sizeOf } from '../../vm/vm-marks.ts'
 
 export const pick = <T, K extends keyof T>(item: T, ...keys: K[]): Pick<T, K> =>
   Object.fromEntries(keys.map((key) => [key, item[key]])) as Pick<T, K>
@@ -88,13 +86,7 @@ export const vmOf = (vm: VmView, nowMs: number) => ({
   ...(vm.incomplete && { incomplete: describeIncomplete(vm.incomplete) }),
   ...(vm.health && { health: vm.health.state }),
   ...(vm.unprotected && { unprotected: vm.unprotected.kind }),
-  ...(vm.siteFailover && {
-    siteFailover: {
-      text: describeSiteFailover(vm.siteFailover),
-      isFault: vm.siteFailover.since !== undefined,
-    },
-  }),
-  ...(vm.copy && { copy: { text: describeCopy(vm.copy), isFault: copyFaultOf(vm) !== undefined } }),
+  lines: linesOf(vm),
   /**
    * The time of the VM's last report if that report is stale, or null. Unlike an age, it does not change until the next
    * report.

@@ -12,6 +12,7 @@ import {
 import type { Answer } from '../../../rpc/operations.ts'
 import { isUnfinished } from './jobs.ts'
 import { hasStandby } from './losses.ts'
+import { noticesOf } from '../../../vm/vm-marks.ts'
 
 export type Live = ReturnType<typeof liveOf>
 
@@ -51,6 +52,7 @@ export function liveOf({ fleets, jobs, links, peers, sites, status, vms }: Answe
       ...vmOf(vm, nowMs),
       ...(seenAt.has(vm.site) && { seenAt: seenAt.get(vm.site) as string }),
       ...pick(vm, 'runtime'),
+      notices: noticesOf(vm),
       ...(hasStandby(vm) && { hasStandby: true }),
       ...(vm.replicaFault && { replicaFault: vm.replicaFault.why }),
       ...(vm.backupFault && { backupFault: vm.backupFault.why }),

@@ -17,8 +17,7 @@ const isOdd = (vm: Vm): boolean =>
   vm.job !== '' ||
   isIll(vm) ||
   vm.unprotected !== undefined ||
-  vm.copy?.isFault === true ||
-  vm.siteFailover?.isFault === true
+  Object.values(vm.lines).some(({ isFault }) => isFault)
 
 const ONLY: Readonly<Record<string, (vm: Vm) => boolean>> = {
   all: () => true,
@@ -186,10 +185,10 @@ function lossOf({ asOf }: PageData, { loss }: Vm): Markup | '' {
   return html`<br /><small class="text soft">would lose ${text}</small>`
 }
 
-const failoverOf = (mark: Vm['copy']): Markup | '' =>
-  mark === undefined
-    ? ''
-    : html`<br /><small class="text ${mark.isFault ? 'warn' : 'soft'}">${mark.text}</small>`
+const linesOf = ({ lines }: Vm): Markup[] =>
+  Object.values(lines).map(
+    ({ isFault, text }) => html`<br /><small class="text ${isFault ? 'warn' : 'soft'}">${text}</small>`,
+  )
 
 function row(data: PageData, look: Look, vm: Vm, isMore = false): Markup {
   const isFlat = look.sort !== 'site'
@@ -207,9 +206,7 @@ function row(data: PageData, look: Look, vm: Vm, isMore = false): Markup {
           ><br />${name(vm.host)}</small
         >
       </th>
-      <td>
-        ${stateOf(data, vm)}${healthOf(vm)}${safetyOf(data, vm)}${lossOf(data, vm)}${failoverOf(vm.copy)}${failoverOf(vm.siteFailover)}
-      </td>
+      <td>${stateOf(data, vm)}${healthOf(vm)}${safetyOf(data, vm)}${lossOf(data, vm)}${linesOf(vm)}</td>
       <td class="wide">${name(vm.host)}</td>
       <td class="wide soft">${many(vm.cpus, 'CPU')}, ${size(vm.memoryMiB * 1_024 ** 2)}</td>
       ${

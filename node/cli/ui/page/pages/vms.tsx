@@ -29,15 +29,15 @@ export function ProtectionPage() {
   // A VM whose protection fails comes first, and the others follow by their number of copies.
   const rankOf = ({
     backupFault,
-    copy,
     hasStandby,
     id,
     incomplete,
+    lines,
     replicaFault,
     safeAt,
     unprotected,
   }: Vm): number =>
-    backupFault || replicaFault || incomplete || unprotected || copy?.isFault
+    backupFault || replicaFault || incomplete || unprotected || lines.copy?.isFault
       ? 0
       : 1 + [hasStandby, safeAt, backedUpAt.get(id)].filter(Boolean).length
   const aged = (at: string | undefined, fault: string | undefined) => {
@@ -53,7 +53,7 @@ export function ProtectionPage() {
     {
       title: 'Standby',
       kind: 'wide',
-      cell: ({ copy, hasStandby }) =>
+      cell: ({ hasStandby, lines: { copy } }) =>
         copy ? (
           <Remark tone={copy.isFault || !hasStandby ? 'warn' : 'good'}>{copy.text}</Remark>
         ) : (

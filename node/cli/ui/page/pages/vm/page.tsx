@@ -98,11 +98,11 @@ function Tabs({ tab, vm }: { vm: Vm; tab: string }) {
       {vm.seenAt === null && vm.why !== '' && vm.job === '' && (
         <Notice tone={isTrouble(vmTone(vm)) ? vmTone(vm) : 'sea'}>{vm.why}</Notice>
       )}
-      {vm.incomplete !== undefined && (
-        <Notice tone="warn">
-          It has started early: {vm.incomplete}. It has no protection until it is complete.
+      {vm.notices.map((text, at) => (
+        <Notice key={at} tone="warn">
+          {text}
         </Notice>
-      )}
+      ))}
       {vm.job !== '' && (
         <div class="card">
           <VmJob vm={vm} />

@@ -40,7 +40,7 @@ export function FailoverButton({ vm }: { vm: Vm }) {
   const fork = mesh().vms.find(
     ({ id, seenAt, wanted }) => seenAt === null && wanted === 'running' && isSameMachine(id, vm.id),
   )
-  const isProtected = vm.copy !== undefined || vm.safeAt !== undefined
+  const isProtected = vm.lines.copy !== undefined || vm.safeAt !== undefined
   const mustAsk = !isProtected && mayRun('vm failover')
   const points = useRead('point.list', mustAsk && { name: vm.id }, meshWideMs(POINTS_MS)).value?.points ?? []
   if (fork !== undefined)
