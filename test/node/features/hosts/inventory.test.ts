@@ -57,7 +57,7 @@ for (const [at, lines] of [
     `snapshots, history and sole images outlast ${lines.join(', ')}`,
     played(async ({ history, run, sees }, t) => {
       await run(CREATE)
-      await run('vm protect hill/db --every 10s --keep 24h')
+      await run('vm protect db --every 10s --keep 24h')
       await sees('vm points db', /schedule/)
       await run('vm snapshot create db one')
       const before = await history()
