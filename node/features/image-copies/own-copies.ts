@@ -2,13 +2,14 @@
  * The part of a keeper of pinned images: it fetches a copy when the mesh's leader asks, and reports a copy that is no
  * longer complete. The leader then asks again, which repairs the copy.
  */
-import type { Timer } from '../../../protocols/clock.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
-import { type Outcome, refuse } from '../../../protocols/outcome.ts'
-import { poll, type Routine } from '../../base/routine.ts'
+import { MESH_PINS_MAX } from '../../../protocols/limits.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { cancellable, type Routine } from '../../base/routine.ts'
 import { mayKeepPin, type MeshPin, pinsKeptBy } from '../../state/mesh-pins.ts'
 import { isWitness } from '../../state/site.ts'
 import { memory } from '../../toolkit/feature.ts'
+import { FollowedWork } from '../../toolkit/followed-work.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import type { Loop } from '../../toolkit/loops.ts'
@@ -16,35 +17,34 @@ import { isClosed } from '../../toolkit/relations.ts'
 import { PROGRESS_MS } from '../fleets/keepers.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The download of a copy. It protects the image until the mesh's log names this host as a keeper. */
-type Fetch = { doneBytes: number; end?: Outcome<unknown>; expiry?: Timer; stop(): void }
-
 /** The time after the leader's last request at which a download is given up, and no longer protects its image. */
 const LEASE_MS = 60_000
 /** The interval at which a keeper counts the chunks of a copy in which no read has found damage. */
 const CHECK_MS = 3_600_000
 
-const stateAt = memory((context: Context) => ({
-  runner: context.bugs.runner('the copy of a pinned image'),
-  fetches: new Map<ImageId, Fetch>(),
+const stateAt = memory(({ bugs, ports }: Context) => ({
+  /** A download protects its image also after its end, until the mesh's log names this host as a keeper. */
+  downloads: new FollowedWork<true>(ports.clock, bugs.runner('the copy of a pinned image'), {
+    waitMs: PROGRESS_MS,
+    freshMs: Infinity,
+    idleMs: LEASE_MS,
+    max: MESH_PINS_MAX,
+  }),
+  doneBytes: new Map<ImageId, number>(),
   checkedMs: new Map<ImageId, number>(),
 }))
 
 export const OWN_COPIES = {
   *'image.keep'(context, { params: { image } }) {
-    const { fetches, runner } = stateAt(context)
+    const { doneBytes, downloads } = stateAt(context)
     const pin = yield* acceptPin(context, image)
-    const fetch = fetches.get(image) ?? startFetch(context, pin)
-    fetch.expiry?.cancel()
-    fetch.expiry = runner.after(LEASE_MS, () => fetch.stop())
-    const end = yield* poll(PROGRESS_MS, () => fetch.end)
-    if (end === undefined) return { isKept: false, doneBytes: fetch.doneBytes }
-    // The next request starts a new download, because the copy may be damaged by then.
-    fetches.delete(image)
-    // The pin protects the copy of a recorded keeper, which is asked only to confirm or repair it.
-    if (pin.keepers.includes(context.config.identity.peer)) fetch.stop()
-    if (!end.ok) refuse(end.failure)
-    return { isKept: yield* context.retention.remoteCopies.holdsAll([image]), doneBytes: pin.bytes }
+    const hasEnded = yield* downloads.follow(image, image, (signal) => download(context, pin, signal))
+    if (!hasEnded) return { isKept: false, doneBytes: doneBytes.get(image) ?? 0 }
+    const isKept = yield* context.retention.remoteCopies.holdsAll([image])
+    // The next request repairs a copy that has lost chunks. The pin protects the copy of a recorded keeper, which is
+    // asked only to confirm or repair it.
+    if (!isKept || pin.keepers.includes(context.config.identity.peer)) downloads.forget(image)
+    return { isKept, doneBytes: pin.bytes }
   },
 } satisfies Handlers
 
@@ -86,28 +86,25 @@ function* acceptPin(context: Context, image: ImageId): Routine<MeshPin> {
   return pin
 }
 
-function startFetch(context: Context, { bytes, image, keepers, site }: MeshPin): Fetch {
-  const { config, observation, retention } = context
-  const { fetches } = stateAt(context)
+function* download(
+  context: Context,
+  { bytes, image, keepers, site }: MeshPin,
+  signal: AbortSignal,
+): Routine<true> {
+  const { config, observation, pull, retention } = context
+  const { doneBytes } = stateAt(context)
   const use = retention.use(image)
-  const fetch: Fetch = {
-    doneBytes: 0,
-    stop() {
-      if (fetch.end === undefined) download.cancel()
-      if (fetches.get(image) === fetch) fetches.delete(image)
-      use.release()
-    },
-  }
+  signal.addEventListener('abort', () => use.release())
   const holders = new Set([
     ...keepers.filter((host) => observation.liveness.reaches(host)),
     ...connectedOf(context, site),
   ])
   holders.delete(config.identity.peer)
-  const download = context.pull(
-    { images: [{ image, bytes }], holders: [...holders] },
-    ({ doneBytes }) => (fetch.doneBytes = doneBytes),
-    (end) => (fetch.end = end),
-  )
-  fetches.set(image, fetch)
-  return fetch
+  const wanted = { images: [{ image, bytes }], holders: [...holders] }
+  try {
+    yield* cancellable(signal, (done) => pull(wanted, (now) => doneBytes.set(image, now.doneBytes), done))
+    return true
+  } finally {
+    doneBytes.delete(image)
+  }
 }
