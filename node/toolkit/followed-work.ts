@@ -17,6 +17,8 @@ type WorkBounds = {
   readonly waitMs: number
   /** The time for which a result answers later requests. With 0, a result that no request has waited for is dropped. */
   readonly freshMs: number
+  /** Set if a result is dropped as soon as a request has got it, so that the next request starts the work again. */
+  readonly isTakenOnce?: true
   readonly idleMs?: number
   /** The most keys. The oldest work is forgotten to make room. */
   readonly max: number
@@ -51,14 +53,15 @@ export class FollowedWork<T> {
     subject: string,
     perform: (signal: AbortSignal) => Routine<T>,
   ): Routine<T | undefined> {
-    const { idleMs, waitMs } = this.#bounds
+    const { idleMs, isTakenOnce, waitMs } = this.#bounds
     const known = this.#works.get(key)
     const work =
       known?.subject === subject && !this.#isStale(known) ? known : this.#start(key, subject, perform)
     work.expiry?.cancel()
     if (idleMs !== undefined) work.expiry = this.#runner.after(idleMs, () => this.forget(key))
     const outcome = yield* work.branch.outcomeWithin(waitMs)
-    if (outcome?.ok === false && this.#works.get(key) === work) this.forget(key)
+    const isSpent = outcome !== undefined && (!outcome.ok || isTakenOnce === true)
+    if (isSpent && this.#works.get(key) === work) this.forget(key)
     return outcome && must(outcome)
   }
 

@@ -7,7 +7,7 @@
 import { LAST_COPIES } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must } from '../../../protocols/outcome.ts'
-import { attempt, type Branch, poll, type Routine, spawn, within } from '../../base/routine.ts'
+import { attempt, type Routine, within } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
@@ -15,6 +15,7 @@ import { heldBy } from '../../state/inventory.ts'
 import { isWitness, type SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
+import { FollowedWork } from '../../toolkit/followed-work.ts'
 import type { FoundPeer } from '../../toolkit/lookup.ts'
 import { catchUp, tryToCatchUp } from '../../toolkit/logs.ts'
 import { askSite } from '../../toolkit/ask-site.ts'
@@ -56,9 +57,17 @@ const STORED_MS = 20_000
  */
 const RESULT_MS = 5_000
 
-type HandedOver = { readonly left: Left[]; readonly atMs: number }
-type Run = { readonly occasion: Occasion; readonly work: Branch<HandedOver> }
-const handOverAt = memory((): { run?: Run | undefined } => ({}))
+type HandedOver = { readonly occasion: Occasion; readonly left: Left[] }
+
+const handOversAt = memory(
+  ({ bugs, ports }: Context) =>
+    new FollowedWork<HandedOver>(ports.clock, bugs.runner('the hand-over of sole copies'), {
+      waitMs: ANSWER_MS,
+      freshMs: RESULT_MS,
+      isTakenOnce: true,
+      max: 1,
+    }),
+)
 
 export const INVENTORY = {
   *'peer.lives'(context, { params }) {
@@ -156,27 +165,23 @@ function lastSeen(context: Context, { id, site }: FoundPeer): Pick<Listed, 'vms'
  * state. The hand-over outlives the request, and continues for as long as this peer is drained.
  */
 function* followHandOver(context: Context, occasion: Occasion): Routine<Answer<'peer.stores'>> {
-  const state = handOverAt(context)
-  const earlier = state.run?.work.outcome
-  if (earlier?.ok && context.ports.clock.nowMs() - earlier.value.atMs > RESULT_MS) state.run = undefined
-  state.run ??= { occasion, work: yield* spawn(handOverWhileDrained(context, occasion)) }
-  const { run } = state
-  const end = yield* poll(ANSWER_MS, () => run.work.outcome)
-  if (end !== undefined && state.run === run) state.run = undefined
-  if (end === undefined || run.occasion !== occasion) return { copies: [], isBusy: true }
-  const { left } = must(end)
+  const { peer: self } = context.config.identity
+  // The occasion is not the subject, because a hand-over for another occasion must end before the next one begins.
+  const end = yield* handOversAt(context).follow(self, self, () => handOverWhileDrained(context, occasion))
+  if (end?.occasion !== occasion) return { copies: [], isBusy: true }
+  const { left } = end
   const why = whyStillNeeded(context, occasion, left)
   return { copies: namesOf(left).slice(0, NAMED_MAX), ...(why && { why }) }
 }
 
 function* handOverWhileDrained(context: Context, occasion: Occasion): Routine<HandedOver> {
-  const { agreement, config, ports } = context
+  const { agreement, config } = context
   const { peer: self } = config.identity
   const goesOn = (): boolean => context.isReady() && agreement.mesh.state.peers[self]?.draining === true
   yield* tryToCatchUp(context, 'mesh')
   const left = yield* handOver(context, occasion, goesOn)
   yield* refreshVms(context)
-  return { left, atMs: ports.clock.nowMs() }
+  return { occasion, left }
 }
 
 /**
