@@ -191,6 +191,10 @@ export const STANDBY_STEPS: Steps = {
     needsThirdSite: true,
     async run(world, guest) {
       const { harbour, hill } = world
+      // An earlier step may have recovered the VM from hill. A takeover would then bring it home, and leave nothing for
+      // `site return` to do. These moves make the harbour its home.
+      await unprotect(world, guest)
+      for (const to of [hill, guest.host]) await moveTo(world, guest, to)
       const sinceMs = await replicate(world, guest, hill)
       await world.type(`vm protect ${guest.id} --failover site --yes`, guest.host)
       await perhapsInMerge(world, guest)
