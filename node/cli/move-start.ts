@@ -41,12 +41,14 @@ export function tellForecast(session: Session, name: string, expected: MoveForec
  */
 export async function forecast(
   session: Session,
-  params: object,
+  params: { readonly name: string; readonly [option: string]: unknown },
   timeoutMs: number,
   rehearsal?: Rehearsal,
 ): Promise<MoveForecast | undefined> {
   try {
     const expected = await askDry(session, 'vm.forecast', params, timeoutMs, rehearsal)
+    if (session.has('dryRun'))
+      await (await import('./sealed-move.ts')).checkSealedFor(session, params.name, expected)
     session.warn(expected.warnings)
     return expected
   } catch (error) {

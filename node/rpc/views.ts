@@ -621,6 +621,7 @@ const range = z.object({ low: z.number(), high: z.number() })
 
 export const moveForecast = z.object({
   host: z.string().describe('host that the destination chose'),
+  site: z.string().optional().describe('of that host, if the VM would leave its site'),
   wireBytes: z.number().describe('bytes to send and receive'),
   bytesPerSecond: z
     .number()

@@ -257,12 +257,14 @@ async function forecastMoves(session: Session, peer: string, to: string | undefi
   const ask = async (vm: string, name: string): Promise<void> => {
     const { spec } = await session.get('vm.show', { name: vm })
     const along = spec.placement?.together && here.map(({ id }) => id)
-    const { host, warnings, whyCold } = await rehearsal.next(
+    const expected = await rehearsal.next(
       session,
       'vm.forecast',
       { name: vm, to: to ?? 'auto', along },
       FORECAST_MS,
     )
+    await (await import('../sealed-move.ts')).checkSealedFor(session, vm, expected)
+    const { host, warnings, whyCold } = expected
     session.warn(warnings)
     if (whyCold) session.warn([`${name} would be powered off for its move to ${host}: ${whyCold}`])
     for (const { port, protocol } of forwardsOf(spec.nics))

@@ -35,7 +35,7 @@ import { catchUpIfDraining } from '../placement/drained.ts'
 import { supposedOn } from '../placement/earlier-steps.ts'
 import { chooseDestination } from './move-away.ts'
 import { withCheapestWindow } from './prices.ts'
-import { checkSecretsAt, envelopeFor } from '../vms/secrets.ts'
+import { checkSecretsAt } from '../vms/secrets.ts'
 import { whyBound } from '../vms/fleet-locks.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
@@ -140,7 +140,9 @@ function* forecastMove(context: Context, call: Call<Params<'vm.forecast'>>): Rou
   }
   const params = withCheapestWindow(context, yield* withWayBack(context, vm, call.params))
   const to = yield* check(context, vm, params)
-  const made = yield* forecastTo(context, vm, params, to)
+  const isLeaving = to.site !== context.config.identity.site
+  const site = isLeaving ? context.agreement.mesh.state.sites[to.site]?.name : undefined
+  const made = { ...(yield* forecastTo(context, vm, params, to)), ...(site && { site }) }
   if (params.earlier === undefined || to.host === undefined) return made
   return { ...made, ...supposedOn(to.host, asArriving(vm, params)) }
 }
@@ -272,8 +274,8 @@ function* checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>
 }
 
 /**
- * The parameters of a preflight. Only a real move sets `opensSecrets`. Viewers may request a forecast, so it opens no
- * secret, and only checks for which sites they are sealed.
+ * The parameters of a preflight. Only a real move sets `opensSecrets`, because viewers may request a forecast, which
+ * must not read user data.
  */
 type Checked = Params<'vm.forecast'> & { readonly opensSecrets?: true }
 
@@ -312,7 +314,6 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
     const to = old?.ok ? old.value : yield* preflight(context, moving, { ...target, site }, isLiveWanted)
     refuseIf(whyRefused(vm.name, knownOf(context, vm, params, to), params.to))
     if (params.opensSecrets) yield* checkSecretsAt(context, vm, to)
-    else yield* envelopeFor(context, vm, to.site)
     return to
   }
   const move = {

@@ -70,20 +70,11 @@ export function* checkSecretsAt(
   to: { readonly site: string; readonly host?: PeerId | undefined },
 ): Routine {
   const { id, name } = vm
-  const envelope = yield* envelopeFor(context, vm, to.site)
-  if (envelope === undefined) return
+  const { envelopes } = splitSealed((yield* storedUserData(context, id)) ?? '')
+  if (envelopes.length === 0) return
+  const site = context.agreement.mesh.state.sites[to.site]?.name ?? to.site
+  const envelope = envelopes.find((each) => audienceOf(each).site === site)
+  if (envelope === undefined) refuse({ code: 'SEALED', vm: name, site, why: 'site' })
   if (to.host === undefined) refuse({ code: 'UNSUPPORTED', what: 'a VM with secrets at an older peer' })
   yield* ask(context, to.host, 'secrets.check', { vm: id, name, project: projectOf(vm), envelope })
-}
-
-/**
- * Returns the VM's secrets as they are sealed for a site, or undefined if the VM has none.
- * @throws GodwitError SEALED if they are sealed only for other sites.
- */
-export function* envelopeFor(context: Context, vm: SiteVm, siteId: string): Routine<string | undefined> {
-  const { envelopes } = splitSealed((yield* storedUserData(context, vm.id)) ?? '')
-  if (envelopes.length === 0) return undefined
-  const site = context.agreement.mesh.state.sites[siteId]?.name ?? siteId
-  const envelope = envelopes.find((each) => audienceOf(each).site === site)
-  return envelope ?? refuse({ code: 'SEALED', vm: vm.name, site, why: 'site' })
 }

@@ -8,7 +8,7 @@ import { withoutCheck } from '../../../node/drivers/guest-access/checks.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { Mesh } from '../mesh.ts'
-import { sampleOf } from './samples.ts'
+import { EARLIER, sampleOf } from './samples.ts'
 
 const mesh = new Mesh()
 const web = mesh.running('web', 'aa-1')
@@ -49,6 +49,7 @@ test.serial(
       ...MOVE,
       after: undefined,
       bridges: undefined,
+      earlier: EARLIER,
       group: 'site',
       spec: { name: 'new', disks: [{ image: 'base' }] },
       positions: undefined,

@@ -80,6 +80,8 @@ const GIVEN = {
   positions: undefined,
   until: undefined,
 }
+/** The earlier steps of a dry run have their specs as text, also where the request has an object. */
+export const EARLIER = [{ id: VM, name: 'web', host: 'x', wanted: 'stopped', spec: GIVEN.spec, bytes: 1 }]
 const EPOCH = [0, 1, 0, 2]
 const DISKS = [{ image: 'a'.repeat(64), bytes: 512 }]
 export const POINT = {
@@ -124,7 +126,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'lease.waive': { epoch: EPOCH, holds: EPOCH },
   'pair.open': { epoch: EPOCH, point: POINT },
   'failover.place': { point: POINT },
-  'vm.create': { spec: SPEC },
+  'vm.create': { spec: SPEC, earlier: EARLIER },
   'spec.explain': { spec: SPEC },
   'vm.import': { spec: SPEC },
   'backup.exists': { rule: { to: '/mnt/usb', via: 'x', every: '1d' } },
@@ -133,7 +135,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.move-batch': { window: { from: 60, until: 120 } },
   'vm.forecast': { window: { from: 60, until: 120 } },
   'vm.rehearse': { window: { from: 60, until: 120 } },
-  'vm.create-here': { spec: SPEC },
+  'vm.create-here': { spec: SPEC, earlier: EARLIER },
   'project.create': { name: 'retail' },
   'volume.create': { name: 'data' },
   'project.set': { name: 'retail' },

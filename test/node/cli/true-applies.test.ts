@@ -39,6 +39,18 @@ test.serial('apply seals a secret again when its version changes, and only then'
   })
 })
 
+test.serial('the dry run of a move foresees that secrets are not sealed for the destination', async (t) => {
+  const shops = new Shops(t, 1)
+  await shops.play(async () => {
+    const type = deskOf(shops)
+    await type('apply -f -', app('app', 1))
+    for (const flag of ['--dry-run', '--yes'])
+      t.regex(await type(`vm move app --to shop ${flag}`, '', 4), /godwit vm seal app --for shop/)
+    await type('vm seal app --secret pay=env:PAY --for shop')
+    await type('vm move app --to shop --dry-run')
+  })
+})
+
 test.serial('apply does not create a VM again that was renamed', async (t) => {
   const shops = new Shops(t, 1)
   await shops.play(async () => {

@@ -215,7 +215,6 @@ test('secrets open on a host that was no recipient, and neither for another proj
   t.deepEqual(mesh.value('bb-1', 'secrets.share', stranger), { envelope: undefined })
 
   t.throws(() => mesh.move('bb-1', 'till', 'aa-2'), { message: /SEALED/ })
-  t.throws(() => mesh.value('bb-1', 'vm.forecast', { name: 'till', to: 'aa-2' }), { message: /SEALED/ })
   t.like(sealAgain('till', 'aa-1'), { value: { sites: ['aa', 'bb'] } })
   const { id } = mesh.named('till')
   mesh.movesTo('bb-1', 'till', 'aa-2')
