@@ -1,6 +1,6 @@
 /** Records how jobs on backups end, and brings what they have found to the hosts of their VMs (findings.ts). */
 import { describeFailure } from '../../../protocols/errors.ts'
-import type { VmId } from '../../../protocols/ids.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import type { BackupFinding } from '../../../storage/backup-findings.ts'
 import { attempt, poll, type Routine } from '../../base/routine.ts'
@@ -9,6 +9,7 @@ import { fullName } from '../../state/peer-names.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import type { Loop } from '../../toolkit/loops.ts'
+import { resolveVm } from '../../toolkit/resolver.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The interval at which a VM's host is told of its findings again, because it forgets them at a restart or a move. */
@@ -19,7 +20,7 @@ const WHY_LENGTH_MAX = 300
 
 /** Records the outcome of a job for a VM's backups in the repository `to`. A cancelled job has found nothing. */
 export function noteOutcome(
-  { findings }: Pick<Context, 'findings'>,
+  { findings, loops }: Pick<Context, 'findings' | 'loops'>,
   vm: VmId,
   job: { readonly kind: Exclude<BackupFinding['kind'], 'unseen'>; readonly to: string },
   outcome: Outcome<unknown>,
@@ -29,6 +30,7 @@ export function noteOutcome(
   if (failure.code === 'CANCELLED' || failure.code === 'STOPPING') return
   const kind = failure.code === 'BOOT_NOT_SEEN' ? 'unseen' : job.kind
   findings.record(vm, job, { kind, to: job.to, why: shortened(describeFailure(failure), WHY_LENGTH_MAX) })
+  loops.wake(TELLING_FINDINGS.name)
 }
 
 /** Runs the work of a backup that an operator has asked for, and records its outcome. */
@@ -42,11 +44,21 @@ export const FINDING_REPORTS = {
   *'backup.findings'(context, call) {
     const { findings, owner } = call.params
     const { id } = yield* atHost(context, call)
-    const via = fullName(context.agreement.mesh.state, owner)
-    if (via !== undefined) context.findings.hear(id, owner, via, findings)
+    hearFindings(context, id, owner, findings)
     return {}
   },
 } satisfies Handlers
+
+/** Takes all that the peer `owner` has found about a VM of this host. */
+export function hearFindings(
+  { agreement, findings }: Context,
+  vm: VmId,
+  owner: PeerId,
+  found: readonly BackupFinding[],
+): void {
+  const via = fullName(agreement.mesh.state, owner)
+  if (via !== undefined) findings.hear(vm, owner, via, found)
+}
 
 /** The loop with which a peer tells the hosts of VMs what its jobs have found. */
 export const TELLING_FINDINGS: Loop<Context> = {
@@ -66,9 +78,11 @@ export const TELLING_FINDINGS: Loop<Context> = {
     const told = yield* attempt(
       askHere(context, 'backup.findings', { name: vm, owner: config.identity.peer, findings: [...found] }),
     )
-    const isGone = !told.ok && told.failure.code === 'NOT_FOUND' && told.failure.silent === undefined
+    // A peer that has just started knows no VM of another site, so the sites are asked whether the VM is gone.
+    const isUnknown = !told.ok && told.failure.code === 'NOT_FOUND'
+    const isGone = isUnknown && (yield* resolveVm(context, vm)).kind === 'gone'
     const isChanged = (): boolean => findings.of(vm) !== found
     if (isGone || (told.ok && found.length === 0 && findings.of(vm).length === 0)) return findings.forget(vm)
-    yield* poll(told.ok ? AGAIN_MS : RETRY_MS, isChanged, 1_000)
+    yield* poll(told.ok || isUnknown ? AGAIN_MS : RETRY_MS, isChanged, 1_000)
   },
 }

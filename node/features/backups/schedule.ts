@@ -27,6 +27,7 @@ import { startVmJob, taskOf } from './backup-jobs.ts'
 import { type DueTurn, msOf } from './backup-turns.ts'
 import { capture, describeBackup, predecessors, write } from './create.ts'
 import { drill } from './drill.ts'
+import { hearFindings } from './finding-reports.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -73,7 +74,9 @@ function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answe
     const why = 'a rule has it write backups'
     yield* spawn(askHere(context, 'peer.wake', { name: id, why, dryRun: false }))
   }
-  return yield* ask(context, id, 'backup.tend', { name: vm, rule })
+  const answer = yield* ask(context, id, 'backup.tend', { name: vm, rule })
+  hearFindings(context, vm, id, answer.findings ?? [])
+  return answer
 }
 
 export const BACKUP_SCHEDULE = {
@@ -83,7 +86,8 @@ export const BACKUP_SCHEDULE = {
     repositoryAt(context, rule.to)
     const whys = context.backupTurns.request(vm, rule)
     context.loops.wake(SCHEDULED_BACKUPS.name)
-    return whys
+    const findings = [...context.findings.of(vm)]
+    return { ...whys, ...(findings.length > 0 && { findings }) }
   },
 
   *'backup.exists'(context, { params: { name: vm, rule } }) {
@@ -164,6 +168,7 @@ function* backUp(
   const schedule = scheduleAfter(earlier, msOf(every), keep, Math.round(context.ports.clock.wallMs()))
   const point = yield* capture(context, job, subject.vm)
   const made = yield* write(context, job, to, { point, position: positionAfter(followed, point), schedule })
+  subject.turn.newestMs = made.point.atMs
   context.findings.record(subject.vm, { kind: 'backup', to })
   const pruned = yield* attempt(prune(context, job, to, overdue([...earlier, made])))
   if (pruned.ok) return describeBackup(made, to)

@@ -47,6 +47,17 @@ class Backups extends TypedMesh {
       .kind
   }
 
+  /** Returns all that the VM's host says in the coming time about what the VM would lose. */
+  lossesWithin(ms: number): Set<string | undefined> {
+    const seen = new Set<string | undefined>()
+    for (let step = 0; step < ms / 50; step++) {
+      this.run(50)
+      const context = this.host('aa-1').node?.context
+      if (context !== undefined) seen.add(showVms(context)[0]?.loss?.host.kind)
+    }
+    return seen
+  }
+
   restart(name: string): void {
     this.host(name).kill()
     this.host(name).start()
@@ -218,12 +229,55 @@ test('a host that has just restarted does not say that a VM has no copy', async 
     await mesh.type(line, 'bb-1')
     t.is(mesh.loss(), 'since')
     mesh.restart('aa-1')
-    const seen = new Set<string | undefined>()
-    for (let step = 0; step < 300; step++) {
-      mesh.run(50)
-      const context = mesh.host('aa-1').node?.context
-      if (context !== undefined) seen.add(showVms(context)[0]?.loss?.host.kind)
-    }
+    const seen = mesh.lossesWithin(15_000)
     t.deepEqual([seen.has('since'), seen.has('whole')], [true, false])
   }
+})
+
+/** Schedules backups, damages the first, and lets its verification fail. Returns a function that undoes the damage. */
+async function failVerification(mesh: Backups): Promise<() => void> {
+  await mesh.type('vm backup aa/web --to /nas --plain --every 1d', 'bb-1')
+  mesh.run(60_000)
+  const frames = mesh.cluster.places.repositories.get('/nas')!.frames
+  const [id, frame] = frames.entries().next().value!
+  frames.delete(id)
+  await mesh.type('backup verify /nas --plain', 'bb-1', 1)
+  return () => frames.set(id, frame)
+}
+
+test('a peer that restarts while the site of a VM is off keeps its findings, and can disprove them', async (t) => {
+  const mesh = new Backups()
+  const mend = await failVerification(mesh)
+  for (const name of ['aa-1', 'aa-2']) mesh.host(name).kill()
+  mesh.restart('bb-1')
+  mesh.run(60_000)
+  for (const name of ['aa-1', 'aa-2']) mesh.host(name).start()
+  t.deepEqual(mesh.problems(), ['act failed-verification'])
+  mend()
+  await mesh.type('backup verify /nas --plain', 'bb-1')
+  t.deepEqual(mesh.problems(), [])
+})
+
+test('a host that has just restarted does not count a backup that has failed its verification', async (t) => {
+  const mesh = new Backups()
+  await failVerification(mesh)
+  mesh.run(5_000)
+  mesh.restart('aa-1')
+  t.false(mesh.lossesWithin(60_000).has('since'))
+})
+
+test('a VM whose first scheduled backup has ended is not said to have no copy', async (t) => {
+  const mesh = new Backups()
+  await mesh.type('vm backup aa/web --to /nas --plain --every 1d', 'bb-1')
+  mesh.until('the first backup', () => mesh.cluster.places.backupsIn('/nas').length > 0)
+  mesh.run(1_000)
+  t.false(mesh.lossesWithin(60_000).has('whole'))
+})
+
+test('a peer that restarts while it is cut off does not list no VMs in silence', async (t) => {
+  const mesh = new Backups()
+  for (const name of ['aa-1', 'aa-2']) mesh.host(name).kill()
+  mesh.restart('bb-1')
+  mesh.run(40_000)
+  t.regex(await mesh.type('vm list', 'bb-1'), /warning: .*aa/)
 })
