@@ -102,6 +102,7 @@ export class Results {
       const isWithdrawn =
         this.#orders
           .about(vm.id)
+          .filter(({ command }) => command === 'vm snapshot create')
           .every(({ end, rest }) => end !== 'done' || `snapshot ${rest[1]}` !== what) && what !== 'history'
       const isHeld = this.#shops
         .up()
