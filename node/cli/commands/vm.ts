@@ -12,6 +12,7 @@ import { JOB_TIMEOUT } from './job.ts'
 import { MAP_BRIDGE, vmMove } from './vm-move.ts'
 import { enqueue, QUEUE_FLAGS, queueFor, showWaiting } from '../queue.ts'
 import { ANSWER_MS, showOrWatch } from '../output/watch.ts'
+import { listed } from '../../base/text.ts'
 import { unlessOlder } from '../failures.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
@@ -37,7 +38,7 @@ export const VM_COMMANDS: readonly Command[] = [
       session.has('allMeshes')
         ? (await import('../meshes/all-vms.ts')).listAllVms(session)
         : showOrWatch(session, 'vm', () =>
-            session.ask('vm.list', {}, session.has('watch') ? ANSWER_MS : undefined),
+            session.has('watch') ? session.ask('vm.list', {}, ANSWER_MS) : listVms(session),
           ),
   },
   {
@@ -221,3 +222,19 @@ const afterForce = (name: string, host: string): string =>
   `If it still runs somewhere, ${name} runs on there until ${host} reaches the mesh again. ` +
   'Then the guest is stopped, and its disks stay there as a kept copy. If a standby was in sync, its volumes go on from that copy, ' +
   'and later writes to them are lost.'
+
+/** Lists the VMs, with a warning for the sites of which this peer knows none because it has not heard from them. */
+async function listVms(session: Session) {
+  const [answered, sites] = await Promise.all([
+    session.ask('vm.list', {}),
+    // An operator of one project may not list the sites.
+    session.get('site.list').catch(() => []),
+  ])
+  const known = new Set(answered.value.map(({ site }) => site))
+  const unheard = sites.filter(({ name, peers, reported }) => peers > 0 && !reported && !known.has(name))
+  const names = listed(unheard.map(({ name }) => name))
+  return {
+    ...answered,
+    warnings: names === '' ? [] : [`this peer has no report from ${names}, so VMs may be missing`],
+  }
+}
