@@ -45,7 +45,7 @@ export async function runEach(
 
   const ended = runs.filter((each) => each !== undefined)
   await print(session, ended)
-  return interrupted ? INTERRUPTED : exitOf(ended.map(({ exit }) => exit))
+  return interrupted ? INTERRUPTED : commonExit(ended.map(({ exit }) => exit))
 }
 
 async function runFor(
@@ -79,7 +79,7 @@ async function print(session: Session, runs: readonly Run[]): Promise<void> {
 }
 
 /** Returns the common exit status of all runs. If they differ, it is PARTIAL if any run succeeded, or else 1. */
-function exitOf(exits: readonly number[]): number {
+export function commonExit(exits: readonly number[]): number {
   const [first = 0] = exits
   if (exits.every((exit) => exit === first)) return first
   return exits.includes(0) ? PARTIAL : 1

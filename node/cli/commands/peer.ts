@@ -6,7 +6,8 @@ import type { Answer } from '../../rpc/operations.ts'
 import { type Command, instead, OWN_ALONE } from '../command.ts'
 import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { followMoves } from '../move-batch.ts'
-import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
+import { envelopeOf, unlessOlder, usage } from '../failures.ts'
+import { commonExit } from '../several.ts'
 import { parseDuration } from '../../base/duration.ts'
 import type { RemovalView } from '../../rpc/views.ts'
 import { forwardsOf } from '../../vm/forwards.ts'
@@ -248,7 +249,7 @@ const vmsOn = async (session: Session, peer: string): Promise<VmView[]> =>
 
 /**
  * Asks about each move as `vm move --dry-run` does.
- * @returns The exit status: 7 if some VMs would stay.
+ * @returns The exit status that the moves would have.
  */
 async function forecastMoves(session: Session, peer: string, to: string | undefined): Promise<number> {
   const here = await vmsOn(session, peer)
@@ -274,14 +275,20 @@ async function forecastMoves(session: Session, peer: string, to: string | undefi
   }
   // A drain that chooses the destinations keeps small VMs from taking the only room for a large VM.
   const ordered = to === undefined ? here.toSorted((a, b) => b.memoryMiB - a.memoryMiB) : here
+  const exits: number[] = []
   for (const { id, name } of ordered)
-    await unlessOlder(ask(id, name)).catch((error: unknown) => {
-      session.note(`${name} would stay: ${envelopeOf(error, '').message}`)
+    try {
+      await unlessOlder(ask(id, name))
+      exits.push(0)
+    } catch (error) {
+      const { exit, message } = envelopeOf(error, '')
+      session.note(`${name} would stay: ${message}`)
       leaving.delete(name)
-    })
+      exits.push(exit)
+    }
   const named = leaving.size === 0 ? '' : `: ${[...leaving].join(' ')}`
   session.note(`${many(leaving.size, 'VM')} would be moved to ${to ?? 'other peers of its site'}${named}`)
-  return leaving.size === here.length ? 0 : PARTIAL
+  return commonExit(exits)
 }
 
 /**

@@ -10,6 +10,7 @@ import { agreed, asksOperator, DRY_RUN, YES_AT_TERMINAL } from '../input/confirm
 import { followMoves } from '../move-batch.ts'
 import { forecast } from '../move-start.ts'
 import { Rehearsal } from '../rehearsal.ts'
+import { commonExit } from '../several.ts'
 import type { Session } from '../session.ts'
 import { Wait } from '../waits/wait.ts'
 import { DETACH, JOB_TIMEOUT, showStarted, START_MS } from './job.ts'
@@ -143,7 +144,7 @@ async function isNoneLeft(session: Session, ask: Batch['ask']): Promise<boolean>
 
 /**
  * Asks about each move as `vm move --dry-run` does.
- * @returns The exit status, which is 7 if some VMs would stay.
+ * @returns The exit status that the moves would have.
  */
 async function rehearse(
   session: Session,
@@ -152,19 +153,23 @@ async function rehearse(
 ): Promise<number> {
   const { isEager: _, names: along, ...terms } = moves ?? {}
   const rows: SiteMove[] = []
+  const exits: number[] = []
   const rehearsal = new Rehearsal()
   for (const vm of vms) {
     try {
       const made = await forecast(session, { ...terms, name: vm.id, along }, FORECAST_MS, rehearsal)
       if (made?.whyCold) session.warn([`${vm.name} would be powered off for its move: ${made.whyCold}`])
       rows.push({ ...vm, to: made?.host ?? '', wireBytes: made?.wireBytes ?? null, why: '' })
+      exits.push(0)
     } catch (error) {
-      rows.push({ ...vm, to: '', wireBytes: null, why: envelopeOf(error, '').message })
+      const { exit, message } = envelopeOf(error, '')
+      rows.push({ ...vm, to: '', wireBytes: null, why: message })
+      exits.push(exit)
     }
   }
   await session.showItem('site-move', rows)
   const count = rows.filter(({ why }) => why === '').length
   if (clears.length > 0) session.note(`${site} could hold replicas of ${listed(clears)} again`)
   session.note(`${many(count, 'VM')} would be moved ${where}`)
-  return count === vms.length ? 0 : PARTIAL
+  return commonExit(exits)
 }

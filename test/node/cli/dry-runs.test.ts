@@ -117,6 +117,16 @@ test('a dry run of the end of a drain names the VMs that could not move back', (
     await both('vm set db --policy pinned', 0)
     const { err } = await both('peer drain harbour-1 --undo --move-back', 7)
     t.regex(err, /db stays away: .*pinned[^]*1 VM would be moved back/)
+    await both('peer drain harbour-1 --undo --move-back', 4)
+  }))
+
+test('a dry run of moves of which none can be made has the exit status of their refusal', (t) =>
+  simulated(async (stage) => {
+    const both = comparing(t, stage, 'harbour-2')
+    await both('vm create db --image guest --host harbour-1', 0)
+    await both('vm set db --policy pinned', 0)
+    await both('site evacuate harbour --to hill', 4)
+    await both('peer drain harbour-1 --move-vms', 4)
   }))
 
 test('a dry run needs a quorum where the real command does', (t) =>
