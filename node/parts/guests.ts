@@ -38,6 +38,7 @@ import { homeOf, peersOfSite } from '../state/mesh.ts'
 import { isUnheard, silentIn } from '../state/recovery.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
 import type { Images } from './images.ts'
+import type { VmPart } from './vm-part.ts'
 import type { NodeConfig } from '../base/config/node-config.ts'
 import { contentOf } from '../../protocols/points.ts'
 import { Points } from '../features/points/host/points.ts'
@@ -96,6 +97,11 @@ export class Guests {
   readonly volumes: HostVolumes
   readonly health: HealthWatcher
   readonly presentation: HostReport
+  /**
+   * The features that plug into this host's VMs. Later parts see the marks of earlier parts, and the owners of an image
+   * are listed in this order.
+   */
+  readonly #parts: readonly VmPart[]
   readonly #userData: UserDataDependencies
   readonly #identity: Identity
   readonly #ports: Ports
@@ -216,6 +222,37 @@ export class Guests {
         this.pairs.leases.isWaiting(vm),
       changed: () => demands.changed(),
     })
+    this.#parts = [
+      { marksOf: (vm) => deviceMark(vm, vms, ports.drivers), references: () => this.#grantReferences() },
+      {
+        marksOf: (vm) => this.#withFindings(vm, this.#pointMarksOf(vm)),
+        references: () =>
+          this.points.holdings.references(ports.drivers.disks.keptCopies().map(({ name }) => name)),
+      },
+      {
+        marksOf: (vm) => ({
+          ...takeoverMark(vms.grantOf(vm)?.origin, clock.wallMs()),
+          copy: this.pairs.markOf(vm),
+          siteFailover: this.pairs.siteHost.markOf(vm),
+        }),
+        references: () =>
+          this.pairs.copies.all().map(({ neededImages, outgrown = [], point }) => {
+            const images = imagesIn(point).filter((image) => !outgrown.includes(image))
+            return { kind: 'point', name: point.name, images: [...images, ...neededImages] }
+          }),
+      },
+      this.volumes,
+      { references: () => vms.pendingWork.proposals().map(({ images }) => ({ kind: 'use', images })) },
+      {
+        references: () => [
+          ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
+          ...vms
+            .promises()
+            .map((each): Reference => ({ kind: 'move', name: each.vm, images: imagesOf(each.disks) })),
+        ],
+      },
+      { marksOf: (vm) => ({ health: this.health.markOf(vm) }) },
+    ]
     this.presentation = new HostReport({ self, site, agreement, vms, unconfirmedGrants })
     this.#userData = { self, agreement, clock, userData, vms }
   }
@@ -244,41 +281,9 @@ export class Guests {
     this.vms.stop()
   }
 
-  /** Returns the images that this host's VMs, moves and recovery points need. */
+  /** Returns the images that this host's VMs and their features need. */
   references(): Reference[] {
-    const { disks } = this.#ports.drivers
-    return [
-      ...this.vms.grants().map((grant): Reference => {
-        const { vm, name, renewal } = grant
-        const outgrown = this.outgrown(vm)
-        const pending = [
-          ...(outgrown.length === 0 ? [] : changesFor(disks.stateOf(vm) ?? [], specOf(grant))),
-          ...(renewal === undefined || renewal.id === disks.renewalOf(vm) ? [] : renewal.disks),
-        ]
-        const images = imagesNamedBy(grant).filter(
-          (image) => !outgrown.includes(image) || pending.some((each) => each.image === image),
-        )
-        return { kind: 'vm', name, images: [...images, ...disks.neededImages(vm)] }
-      }),
-      // Only the disks know which images they are based on, so a VM whose disks are missing needs an unknown set of
-      // images.
-      ...this.vms
-        .grants()
-        .flatMap(({ name, vm }): Reference[] =>
-          this.vms.lacksDisks(vm) ? [{ kind: 'vm', name, images: undefined }] : [],
-        ),
-      ...this.points.holdings.references(disks.keptCopies().map(({ name }) => name)),
-      ...this.pairs.copies.all().map(({ neededImages, outgrown = [], point }): Reference => {
-        const images = imagesIn(point).filter((image) => !outgrown.includes(image))
-        return { kind: 'point', name: point.name, images: [...images, ...neededImages] }
-      }),
-      ...this.volumes.references(),
-      ...this.vms.pendingWork.proposals().map(({ images }): Reference => ({ kind: 'use', images })),
-      ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
-      ...this.vms
-        .promises()
-        .map((each): Reference => ({ kind: 'move', name: each.vm, images: imagesOf(each.disks) })),
-    ]
+    return this.#parts.flatMap((part) => part.references?.() ?? [])
   }
 
   /**
@@ -318,6 +323,38 @@ export class Guests {
     this.pairs.siteHost.update()
     this.health.update()
     this.presentation.update()
+  }
+
+  #marksOf(vm: VmId): VmMarks {
+    let marks: VmMarks = {}
+    for (const part of this.#parts) marks = { ...marks, ...part.marksOf?.(vm, marks) }
+    return marks
+  }
+
+  /** Returns the images that the disks of this host's VMs are based on, or will be made from. */
+  #grantReferences(): Reference[] {
+    const { disks } = this.#ports.drivers
+    return [
+      ...this.vms.grants().map((grant): Reference => {
+        const { vm, name, renewal } = grant
+        const outgrown = this.outgrown(vm)
+        const pending = [
+          ...(outgrown.length === 0 ? [] : changesFor(disks.stateOf(vm) ?? [], specOf(grant))),
+          ...(renewal === undefined || renewal.id === disks.renewalOf(vm) ? [] : renewal.disks),
+        ]
+        const images = imagesNamedBy(grant).filter(
+          (image) => !outgrown.includes(image) || pending.some((each) => each.image === image),
+        )
+        return { kind: 'vm', name, images: [...images, ...disks.neededImages(vm)] }
+      }),
+      // Only the disks know which images they are based on, so a VM whose disks are missing needs an unknown set of
+      // images.
+      ...this.vms
+        .grants()
+        .flatMap(({ name, vm }): Reference[] =>
+          this.vms.lacksDisks(vm) ? [{ kind: 'vm', name, images: undefined }] : [],
+        ),
+    ]
   }
 
   #demands(): Demands {
@@ -363,14 +400,7 @@ export class Guests {
       isHandedOver: (vm) => this.moves.isHandingOver(vm),
       steer: (...args) => this.#deps.handOver().steer(...args),
       readyCards: (...args) => this.#deps.handOver().ready(...args),
-      protectionOf: (vm) => ({
-        ...this.#withFindings(vm, this.#pointMarksOf(vm)),
-        ...deviceMark(vm, this.vms, this.#ports.drivers),
-        ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
-        copy: this.pairs.markOf(vm),
-        siteFailover: this.pairs.siteHost.markOf(vm),
-        health: this.health.markOf(vm),
-      }),
+      marksOf: (vm) => this.#marksOf(vm),
       whyPaired: (grant) => this.pairs.host.whyNoStart(grant),
       whyLeased: (vm) => this.pairs.siteHost.whyLeased(vm),
       whileAlone: (...args) => this.pairs.host.whileAlone(...args),

@@ -36,7 +36,7 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
   const epoch = local?.grant?.epoch ?? local?.machine?.epoch
   if (local === undefined || (epoch === undefined && slow === undefined)) return viewUnproven(vm, local, deps)
   const state = stateOf(local)
-  const marks = { ...marksOfGuest(local), ...deps.protectionOf(vm) }
+  const marks = { ...marksOfGuest(local), ...deps.marksOf(vm) }
   if (slow !== undefined) {
     // A start that is past its deadline may still produce a guest, so the VM does not count as stopped.
     const mayStart = state === 'stopped' && steps.isLate(vm, 'guests.start')

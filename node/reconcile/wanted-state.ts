@@ -85,8 +85,8 @@ export type Dependencies = {
     done: Done<void>,
     progressed: () => void,
   ): { cancel(): void } | void
-  /** Returns how well the VM's recovery points protect it, for the VM's view. */
-  protectionOf(vm: VmId): VmMarks
+  /** Returns the marks that features give the VM, for the VM's view. */
+  marksOf(vm: VmId): VmMarks
   /** Whether this host holds a recovery point of the VM. */
   hasPoint(vm: VmId): boolean
   /**

@@ -66,7 +66,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     keepSnapshot: () => {},
     isHandedOver: () => false,
     hasPoint: () => false,
-    protectionOf: () => ({}),
+    marksOf: () => ({}),
     whyPaired: () => undefined,
     whyLeased: () => undefined,
     whileAlone: (_vm, _why, done) => done,
