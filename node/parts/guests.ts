@@ -243,14 +243,7 @@ export class Guests {
       },
       this.volumes,
       { references: () => vms.pendingWork.proposals().map(({ images }) => ({ kind: 'use', images })) },
-      {
-        references: () => [
-          ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
-          ...vms
-            .promises()
-            .map((each): Reference => ({ kind: 'move', name: each.vm, images: imagesOf(each.disks) })),
-        ],
-      },
+      this.moves,
       { marksOf: (vm) => ({ health: this.health.markOf(vm) }) },
     ]
     this.presentation = new HostReport({ self, site, agreement, vms, unconfirmedGrants })

@@ -5,6 +5,7 @@
  */
 import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
 import { hearsSource } from './invited.ts'
+import { imagesOf } from '../../../../protocols/disk-state.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { moveOfAttempt } from '../../../../migration/move/attempt.ts'
 import { isForDestination } from '../../../../migration/move/destination.ts'
@@ -16,6 +17,7 @@ import { Tasks } from '../../../base/tasks.ts'
 import { generationOf, onlyIn } from '../../../state/recovery.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import type { SiteVm } from '../../../state/site.ts'
+import type { Reference } from '../../images/store/references.ts'
 import { Departures } from './departures.ts'
 import { Homes } from './homes.ts'
 import { Inbound } from './inbound.ts'
@@ -175,11 +177,11 @@ export class Moves {
   }
 
   /**
-   * Returns the images that each move of this host refers to. `images` is `undefined` for a move whose images are not
-   * known yet.
+   * Returns the images that each move of this host refers to, and the disks that this host has promised to destinations.
+   * `images` is `undefined` for a move whose images are not known yet.
    */
-  images(): { readonly name: string; readonly images: readonly string[] | undefined }[] {
-    const { agreement, self } = this.#deps
+  references(): Reference[] {
+    const { agreement, self, vms } = this.#deps
     const outbound = [...this.#outbound.values()]
       .filter(({ ended }) => !ended)
       .map(({ source }) => {
@@ -199,11 +201,9 @@ export class Moves {
     const announced = agreed
       .filter(({ m, host }) => host === self && !known.has(m))
       .map(({ name }) => ({ name, images: undefined }))
-    return [
-      ...outbound,
-      ...announced,
-      ...inbound.map(([, { destination, images }]) => ({ name: destination.vm, images })),
-    ]
+    const arriving = inbound.map(([, { destination, images }]) => ({ name: destination.vm, images }))
+    const promised = vms.promises().map(({ disks, vm }) => ({ name: vm, images: imagesOf(disks) }))
+    return [...outbound, ...announced, ...arriving, ...promised].map((each) => ({ kind: 'move', ...each }))
   }
 
   outcomeOf(vm: VmId, m: string): 'taken' | 'cancelled' | undefined {
