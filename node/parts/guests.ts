@@ -46,7 +46,6 @@ import { changesFor, sourcesIn } from '../vm/disk-slots.ts'
 import { peersNamed } from '../state/replica-targets.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { ConfirmedCopy, VmMarks } from '../vm/vm-marks.ts'
-import { takeoverMark } from '../vm/takeover.ts'
 import type { Pairs } from '../features/failover/roles.ts'
 import { pairsOf } from '../features/failover/setup.ts'
 import { imagesIn } from '../features/points/host/holdings.ts'
@@ -229,18 +228,7 @@ export class Guests {
         references: () =>
           this.points.holdings.references(ports.drivers.disks.keptCopies().map(({ name }) => name)),
       },
-      {
-        marksOf: (vm) => ({
-          ...takeoverMark(vms.grantOf(vm)?.origin, clock.wallMs()),
-          copy: this.pairs.markOf(vm),
-          siteFailover: this.pairs.siteHost.markOf(vm),
-        }),
-        references: () =>
-          this.pairs.copies.all().map(({ neededImages, outgrown = [], point }) => {
-            const images = imagesIn(point).filter((image) => !outgrown.includes(image))
-            return { kind: 'point', name: point.name, images: [...images, ...neededImages] }
-          }),
-      },
+      this.pairs,
       this.volumes,
       { references: () => vms.pendingWork.proposals().map(({ images }) => ({ kind: 'use', images })) },
       this.moves,

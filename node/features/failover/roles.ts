@@ -7,7 +7,8 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import type { Done } from '../../../protocols/outcome.ts'
 import { all } from '../../base/tasks.ts'
 import type { Copies } from '../../drivers/pairing.ts'
-import type { CopyMark } from '../../vm/vm-marks.ts'
+import type { VmMarks } from '../../vm/vm-marks.ts'
+import type { Reference } from '../images/store/references.ts'
 import type { Holder } from './between-sites/holder.ts'
 import type { SiteHost } from './between-sites/host.ts'
 import type { PairHost } from './pairing/host.ts'
@@ -24,7 +25,9 @@ export type Pairs = {
   /** Both kinds of lease together. */
   readonly leases: HostLeases
   readonly copies: Copies
-  markOf(vm: VmId): CopyMark | undefined
+  marksOf(vm: VmId): VmMarks
+  /** Returns the images that the synchronous copies on this host need. */
+  references(): Reference[]
 }
 
 /** Answers for both leases of a VM. If the VM waits for only one of them, `leasedFrom` names the lessor of that one. */

@@ -21,12 +21,14 @@ import { Standby } from './pairing/standby.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
 import { placeCopy, whyNoTakeover } from '../../placement/place-copy.ts'
 import { readBytes, restoreUserData } from '../points/host/attachments.ts'
+import { imagesIn } from '../points/host/holdings.ts'
 import { holdersFor } from '../../state/replica-targets.ts'
 import type { Ports } from '../../ports.ts'
 import { isRemoved, peersOfSite, refusesVms } from '../../state/mesh.ts'
 import { isWitness } from '../../state/site.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import { specOf } from '../../vm/stored-spec.ts'
+import { takeoverMark } from '../../vm/takeover.ts'
 import { placedBy } from './pairing/paired-vm.ts'
 import { whyResting } from '../../state/sleep.ts'
 import { tpmFollower } from './pairing/tpm-follower.ts'
@@ -41,6 +43,7 @@ import type { Copy } from '../../drivers/pairing.ts'
 import { hasLessFree } from '../../observation/history/disk-trend.ts'
 import { CANNOT_WRITE, LACKS_FOLDER } from '../../vm/disks-folder.ts'
 import type { Pull } from '../images/store/downloads.ts'
+import type { Reference } from '../images/store/references.ts'
 import type { Retention } from '../images/store/retention.ts'
 import { lookUpDisks } from '../../drivers/disks.ts'
 import { whyNotServing } from '../../observation/host-status.ts'
@@ -120,8 +123,18 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
     holder: holderOf(ports, deps),
     leases: bothLeases(host, siteHost),
     copies,
-    markOf: (vm) => host.markOf(vm) ?? markOfProcess(vm),
+    marksOf: (vm) => ({
+      ...takeoverMark(vms.grantOf(vm)?.origin, ports.clock.wallMs()),
+      copy: host.markOf(vm) ?? markOfProcess(vm),
+      siteFailover: siteHost.markOf(vm),
+    }),
+    references: () => copies.all().map(referenceOf),
   }
+}
+
+function referenceOf({ neededImages, outgrown = [], point }: Copy): Reference {
+  const images = imagesIn(point).filter((image) => !outgrown.includes(image))
+  return { kind: 'point', name: point.name, images: [...images, ...neededImages] }
 }
 
 function* removeCopy(ports: Ports, deps: Dependencies, vm: VmId): Routine {
@@ -145,7 +158,7 @@ function* unpack(ports: Ports, { userData, variables, vm }: Point): Routine<Uint
  * Returns a function that reports a container as out of sync if it was started without `isolation: vm`. A container
  * keeps its isolation until its next start, so it may lack a copy that its spec asks for.
  */
-function processMarks({ clock, drivers }: Ports, deps: Dependencies): Pairs['markOf'] {
+function processMarks({ clock, drivers }: Ports, deps: Dependencies): PairHost['markOf'] {
   const since = new WeakMap<Grant, string>()
   return (vm) => {
     const grant = deps.vms.grantOf(vm)
