@@ -223,11 +223,9 @@ export class Guests {
     })
     this.#parts = [
       { marksOf: (vm) => deviceMark(vm, vms, ports.drivers), references: () => this.#grantReferences() },
-      {
-        marksOf: (vm) => this.#withFindings(vm, this.#pointMarksOf(vm)),
-        references: () =>
-          this.points.holdings.references(ports.drivers.disks.keptCopies().map(({ name }) => name)),
-      },
+      { marksOf: (vm) => ({ incomplete: images.retention.incomplete.markOf(this.#imagesUnder(vm)) }) },
+      this.points,
+      { marksOf: (vm, earlier) => this.#withFindings(vm, earlier) },
       this.pairs,
       this.volumes,
       { references: () => vms.pendingWork.proposals().map(({ images }) => ({ kind: 'use', images })) },
@@ -429,12 +427,6 @@ export class Guests {
     const grant = this.vms.grantOf(vm)
     if (grant !== undefined && startsEarly(grant)) return imagesOf(grant.disks)
     return this.#ports.drivers.disks.neededImages(vm)
-  }
-
-  /** Returns the VM's protection by recovery points. An incomplete VM has none, which is no fault of its replicas. */
-  #pointMarksOf(vm: VmId): VmMarks {
-    const incomplete = this.#deps.images.retention.incomplete.markOf(this.#imagesUnder(vm))
-    return incomplete === undefined ? this.points.marksOf(vm) : { incomplete }
   }
 
   /** Adds a VM's findings to its marks, and its scheduled backups to its copies, unless a finding speaks against them. */

@@ -42,6 +42,7 @@ import { FAST_DISKS } from '../../../../protocols/features.ts'
 import { Schedule } from './schedule.ts'
 import { SettingsSender } from './settings-sender.ts'
 import type { Pull } from '../../images/store/downloads.ts'
+import type { Reference } from '../../images/store/references.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { HostSecrets } from '../../../reconcile/host-secrets.ts'
 import { Following } from './following.ts'
@@ -169,12 +170,18 @@ export class Points {
    * Returns the protection status of a VM of this host, for operators. A failure to make recovery points takes
    * precedence, because it makes the replicas late too.
    */
-  marksOf(vm: VmId): VmMarks {
+  marksOf(vm: VmId, earlier: VmMarks = {}): VmMarks {
+    // An incomplete VM has no protection, which is no fault of its replicas.
+    if (earlier.incomplete !== undefined) return {}
     const failure = this.schedule.failureOf(vm)
     return {
       ...this.sender.marksOf(vm),
       ...(failure && { unprotected: { kind: 'paused', ...forGossip(reasonOf(failure)) } }),
     }
+  }
+
+  references(): Reference[] {
+    return this.holdings.references(this.#ports.drivers.disks.keptCopies().map(({ name }) => name))
   }
 
   /**
