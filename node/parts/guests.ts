@@ -43,9 +43,8 @@ import type { NodeConfig } from '../base/config/node-config.ts'
 import { contentOf } from '../../protocols/points.ts'
 import { Points } from '../features/points/host/points.ts'
 import { changesFor, sourcesIn } from '../vm/disk-slots.ts'
-import { peersNamed } from '../state/replica-targets.ts'
 import { specOf } from '../vm/stored-spec.ts'
-import type { ConfirmedCopy, VmMarks } from '../vm/vm-marks.ts'
+import type { VmMarks } from '../vm/vm-marks.ts'
 import type { Pairs } from '../features/failover/roles.ts'
 import { pairsOf } from '../features/failover/setup.ts'
 import { imagesIn } from '../features/points/host/holdings.ts'
@@ -57,7 +56,7 @@ import { deviceMark } from '../reconcile/held-devices.ts'
 import { matches } from '../../protocols/rate/schedule.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 import { BackupTurns } from '../features/backups/backup-turns.ts'
-import { BackupFindings } from '../features/backups/findings.ts'
+import { BackupFindings, backupsPart } from '../features/backups/findings.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
 import { beginEarly } from '../features/early-starts/begin.ts'
 import { startsEarly } from '../vm/record.ts'
@@ -225,7 +224,14 @@ export class Guests {
       { marksOf: (vm) => deviceMark(vm, vms, ports.drivers), references: () => this.#grantReferences() },
       { marksOf: (vm) => ({ incomplete: images.retention.incomplete.markOf(this.#imagesUnder(vm)) }) },
       this.points,
-      { marksOf: (vm, earlier) => this.#withFindings(vm, earlier) },
+      backupsPart({
+        site,
+        agreement,
+        vms,
+        points: this.points,
+        findings: this.findings,
+        turns: this.backupTurns,
+      }),
       this.pairs,
       this.volumes,
       { references: () => vms.pendingWork.proposals().map(({ images }) => ({ kind: 'use', images })) },
@@ -427,29 +433,6 @@ export class Guests {
     const grant = this.vms.grantOf(vm)
     if (grant !== undefined && startsEarly(grant)) return imagesOf(grant.disks)
     return this.#ports.drivers.disks.neededImages(vm)
-  }
-
-  /** Adds a VM's findings to its marks, and its scheduled backups to its copies, unless a finding speaks against them. */
-  #withFindings(vm: VmId, { copies: replicas = [], ...marks }: VmMarks): VmMarks {
-    const { mesh } = this.#deps.agreement
-    const grant = this.vms.grantOf(vm)
-    const backups = ((grant && this.points.ruleOf(grant).backups) ?? []).flatMap((rule): ConfirmedCopy[] => {
-      const newest = this.findings.doubts(vm, rule.to) ? undefined : this.backupTurns.newestOf(vm, rule)
-      const writers = peersNamed(mesh.state, rule.via, this.#identity.site)
-      const where = !rule.to.startsWith('/') && { isRemote: true }
-      return newest ? writers.map((holder) => ({ kind: 'backup', holder, ...newest, ...where })) : []
-    })
-    const { backupFault: found, bootUnseen, replicaFault } = this.findings.marksOf(vm)
-    const { backupFault: scheduled } = this.backupTurns.marksOf(vm)
-    return {
-      ...marks,
-      // Backups that cannot be restored are graver than any fault of a schedule.
-      backupFault: found?.kind === 'verify' ? found : (scheduled ?? found),
-      bootUnseen,
-      // No drill could disprove the fault of replicas that have ended.
-      ...(replicas.length > 0 && { replicaFault }),
-      copies: [...replicas, ...backups],
-    }
   }
 
   /**

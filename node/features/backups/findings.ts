@@ -13,7 +13,12 @@ import { type BackupFinding, findingsIn, findingsOp } from '../../../storage/bac
 import type { Store } from '../../../storage/store.ts'
 import { because } from '../../../protocols/causes.ts'
 import { forGossip } from '../../base/reasons.ts'
-import type { VmMarks } from '../../vm/vm-marks.ts'
+import type { Agreement } from '../../cluster/agreement/agreement.ts'
+import type { Vms } from '../../reconcile/vms.ts'
+import { peersNamed } from '../../state/replica-targets.ts'
+import type { ConfirmedCopy, VmMarks } from '../../vm/vm-marks.ts'
+import type { Points } from '../points/host/points.ts'
+import type { BackupTurns } from './backup-turns.ts'
 import { BACKUP_FINDINGS_MAX, FINDING_VMS_MAX } from '../../../protocols/limits.ts'
 
 /** The kinds of findings that are faults of a VM's backups, the gravest first. */
@@ -117,4 +122,43 @@ export class BackupFindings {
       findings.map((each) => ({ ...each, via })),
     )
   }
+}
+
+type Host = {
+  readonly site: string
+  readonly agreement: Pick<Agreement, 'mesh'>
+  readonly vms: Pick<Vms, 'grantOf'>
+  readonly points: Pick<Points, 'ruleOf'>
+  readonly findings: BackupFindings
+  readonly turns: BackupTurns
+}
+
+/** Plugs backups into the VMs of this host. The part follows that of recovery points, to whose `copies` it adds. */
+export const backupsPart = (host: Host) => ({
+  marksOf(vm: VmId, { copies: replicas = [] }: VmMarks): VmMarks {
+    const { backupFault: found, bootUnseen, replicaFault } = host.findings.marksOf(vm)
+    const { backupFault: scheduled } = host.turns.marksOf(vm)
+    return {
+      // Backups that cannot be restored are graver than any fault of a schedule.
+      backupFault: found?.kind === 'verify' ? found : (scheduled ?? found),
+      bootUnseen,
+      // No drill could disprove the fault of replicas that have ended.
+      ...(replicas.length > 0 && { replicaFault }),
+      copies: [...replicas, ...undoubtedBackups(host, vm)],
+    }
+  },
+})
+
+/** Returns the newest backup of each of the VM's schedules, unless a finding speaks against it. */
+function undoubtedBackups(
+  { agreement, findings, points, site, turns, vms }: Host,
+  vm: VmId,
+): ConfirmedCopy[] {
+  const grant = vms.grantOf(vm)
+  return ((grant && points.ruleOf(grant).backups) ?? []).flatMap((rule): ConfirmedCopy[] => {
+    const newest = findings.doubts(vm, rule.to) ? undefined : turns.newestOf(vm, rule)
+    const writers = peersNamed(agreement.mesh.state, rule.via, site)
+    const where = !rule.to.startsWith('/') && { isRemote: true }
+    return newest ? writers.map((holder) => ({ kind: 'backup', holder, ...newest, ...where })) : []
+  })
 }
