@@ -21,9 +21,6 @@ export const VM_SECRETS = {
   *'vm.seal'(context, call) {
     const vm = yield* atHost(context, call)
     refuseIf(context.agreement.site.lacks(FLEETS))
-    // Sealing is refused during a move, because the destination may already have fetched the user data.
-    const move = context.moves.activeMove(vm.id)
-    if (move !== undefined) refuse({ code: 'BUSY', vm: vm.name, by: `move ${move}` })
     return yield* addEnvelope(context, vm, call.params)
   },
 
@@ -48,6 +45,10 @@ export const VM_SECRETS = {
 
 function* addEnvelope(context: Context, { id, name }: SiteVm, params: Params<'vm.seal'>) {
   const stored = yield* storedUserData(context, id)
+  // Sealing is refused during a move, because the destination may already have fetched the user data. The move may have
+  // begun during the read, or be known only to the log after a restart.
+  const move = context.moves.activeMove(id) ?? context.agreement.site.state.vms[id]?.move?.m
+  if (move !== undefined) refuse({ code: 'BUSY', vm: name, by: `move ${move}` })
   if (stored === undefined) refuse({ code: 'NOT_FOUND', what: 'user data of vm', name })
   const { envelopes, text } = splitSealed(stored)
   const { site } = audienceOf(params.envelope)

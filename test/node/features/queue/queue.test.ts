@@ -215,6 +215,18 @@ test('secrets open on a host that was no recipient, and neither for another proj
   t.deepEqual(mesh.value('bb-1', 'secrets.share', stranger), { envelope: undefined })
 
   t.throws(() => mesh.move('bb-1', 'till', 'aa-2'), { message: /SEALED/ })
+
+  // A move begins while the user data is being read.
+  const { moves, ports } = mesh.context('bb-1')
+  const { get } = ports.userData
+  ports.userData.get = (...terms) => {
+    moves.activeMove = () => 'm'
+    get(...terms)
+  }
+  t.like(sealAgain('till', 'aa-1'), { failure: { code: 'BUSY' } })
+  ports.userData.get = get
+  Reflect.deleteProperty(moves, 'activeMove')
+
   t.like(sealAgain('till', 'aa-1'), { value: { sites: ['aa', 'bb'] } })
   const { id } = mesh.named('till')
   mesh.movesTo('bb-1', 'till', 'aa-2')
