@@ -2,7 +2,7 @@
  * All protocols between peers, one row each. docs/internals/protocols.md is printed from this table, and a test checks that no
  * protocol is missing.
  */
-import { answer, ASK, ask, FIRST_ASK, PROPOSE, proposal } from './ask/messages.ts'
+import { answer, ASK, ask, PROPOSE, proposal } from './ask/messages.ts'
 import { bulkAnswer, bulkAsk, PROTOCOL as BULK } from './bulk/messages.ts'
 import { followAnswer, followAsk, PROTOCOL as FOLLOW } from './follow/messages.ts'
 import { guestFrame, guestLogAnswer, guestLogAsk, PROTOCOL as GUEST } from './guest/messages.ts'
@@ -146,15 +146,6 @@ export const CONVERSATIONS: readonly Conversation[] = [
     what: 'a request of an operator or of a peer (such as `move.reserve`), forwarded at most HOPS_MAX times',
     frames: [ask, answer],
     source: 'protocols/ask/messages.ts',
-  },
-  {
-    name: 'ask, first',
-    id: FIRST_ASK,
-    version: '1',
-    over: 'requests',
-    between: 'the same, if one of them runs the first release',
-    what: 'the same, as far as that release supports it',
-    frames: [ask, answer],
   },
   {
     name: 'membership',

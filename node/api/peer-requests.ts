@@ -1,24 +1,13 @@
-/**
- * Sends requests to other peers, and answers theirs.
- *
- * A peer that does not serve `/godwit/ask/2` counts as a peer of the first release until its connection ends. It is
- * asked over `/godwit/ask/1`, and gets only the requests which that release knows.
- */
+/** Sends requests to other peers, and answers theirs. */
 import { decodeAnswer, encodeAnswer, parseJson } from '../../protocols/ask/answers.ts'
-import { ASK, ask, FIRST_ASK, HOPS_MAX } from '../../protocols/ask/messages.ts'
+import { ASK, ask, HOPS_MAX } from '../../protocols/ask/messages.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { REQUEST_KEYS_MAX, REQUEST_MS } from '../../protocols/limits.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
 import type { Call } from '../rpc/call.ts'
-import { firstReleaseTakes } from '../features/older-peers/first-release.ts'
-import {
-  fromOlder,
-  refusesEmptied,
-  type Send,
-  toAnyVersion,
-} from '../features/older-peers/forwarded-requests.ts'
+import { fromOlder, markedIntact } from '../features/older-peers/forwarded-requests.ts'
 import { outcomeWithCauses } from '../features/older-peers/received.ts'
 import type { Answer, Asked, RequestName } from '../rpc/operations.ts'
 import { checkAnswer } from '../rpc/peer-questions.ts'
@@ -45,8 +34,6 @@ export class PeerRequests implements Rpc {
   readonly #patient: Requester
   readonly #handlers: Readonly<Record<string, Handler>>
   readonly #explain: (failure: Failure, isForwarded: boolean) => Failure
-  /** The connected peers that are known to run the first release. */
-  readonly #first = new Set<PeerId>()
   /** A hook that is called for each request to another peer. */
   onSent: (peer: PeerId, method: string, params: unknown) => void = () => {}
 
@@ -65,24 +52,18 @@ export class PeerRequests implements Rpc {
     this.#explain = explain
     this.#transport = transport
     this.#handlers = handlers
-    transport.watch((peer, up) => {
-      if (!up) this.#first.delete(peer)
-    })
     const service: Service = {
       request: (from, frame, reply) => {
         const { method, params, hops } = ask.decode(frame)
         if (!isQuestion(method)) return reply(failed({ code: 'UNSUPPORTED', what: method }))
         const checked = checkQuestion(method, parseJson(params, 'ask.params', REQUEST_KEYS_MAX))
         const done: Done<unknown> = (outcome) => reply(outcome.ok ? encodeAnswer(outcome.value) : outcome)
-        const emptied = refusesEmptied(method, checked)
-        if (emptied !== undefined) return reply(failed(emptied))
         const send: Parameters<Gate>[1] = (passed, answered) =>
           this.answer(method, passed, answered, Math.max(1, hops))
         gate({ from, method, params: checked, hops }, send, done)
       },
     }
     transport.serve(ASK, service)
-    transport.serve(FIRST_ASK, service)
   }
 
   /** Runs the request's handler on this peer. */
@@ -121,16 +102,6 @@ export class PeerRequests implements Rpc {
   ): void {
     if (peer === this.#transport.self) return this.answer(method, params, done, hops)
     const requester = isPatient ? this.#patient : this.#transport
-    const send: Send = (...request) => this.#send(requester, timeoutMs, ...request)
-    toAnyVersion(send)(peer, method, params, done, hops)
-  }
-
-  #send(
-    requester: Requester,
-    timeoutMs: number,
-    ...[peer, method, params, done, hops]: Parameters<Send>
-  ): void {
-    if (peer === this.#transport.self) return this.answer(method, params, done, hops)
     if (hops >= HOPS_MAX)
       return done(
         failed({
@@ -141,22 +112,10 @@ export class PeerRequests implements Rpc {
         }),
       )
     this.onSent(peer, method, params)
-    const short = leanQuestion(method, params)
+    const short = leanQuestion(method, markedIntact(method, params))
     const frame = ask.encode({ method, params: JSON.stringify(short), hops: hops + 1 })
-    const told: Done<Uint8Array> = (outcome) =>
-      done(outcomeWithCauses(method, outcome.ok ? decodeAnswer(outcome.value) : outcome))
-    const askFirst = (): void => {
-      const what = `${method} with these options on ${peer}, which runs an older godwit,`
-      if (firstReleaseTakes(method, short)) requester.request(peer, FIRST_ASK, frame, timeoutMs, told)
-      else done(failed({ code: 'UNSUPPORTED', what }))
-    }
-    if (this.#first.has(peer)) return askFirst()
-    requester.request(peer, ASK, frame, timeoutMs, (outcome) => {
-      const isServed =
-        outcome.ok || outcome.failure.code !== 'UNSUPPORTED' || !outcome.failure.what.startsWith(ASK)
-      if (isServed) return told(outcome)
-      this.#first.add(peer)
-      askFirst()
-    })
+    requester.request(peer, ASK, frame, timeoutMs, (outcome) =>
+      done(outcomeWithCauses(method, outcome.ok ? decodeAnswer(outcome.value) : outcome)),
+    )
   }
 }

@@ -1,15 +1,13 @@
 /**
  * Requests between peers. `/godwit/ask/2`: an operation (node/rpc/operations.ts) or a question between peers, as JSON,
- * because zod defines the shapes. A peer answers UNSUPPORTED to a question that it does not know. `/godwit/ask/1`: the
- * same frames for peers of the first release, which would take an unknown question for a bad frame, so they get only
- * known ones. `/godwit/propose/1`: a command for a group that the receiver leads.
+ * because zod defines the shapes. A peer answers UNSUPPORTED to a question that it does not know.
+ * `/godwit/propose/1`: a command for a group that the receiver leads.
  */
 import { codec } from '../codec.ts'
 import { PROPOSAL_BYTES_MAX } from '../limits.ts'
 import { bytes, integer, record, text } from '../shape.ts'
 
 export const ASK = '/godwit/ask/2'
-export const FIRST_ASK = '/godwit/ask/1'
 export const PROPOSE = '/godwit/propose/1'
 
 /** Bounds how often a request is passed on, because two peers may each take the other for the leader. */

@@ -37,7 +37,7 @@ export const SIGNED = {
             (own) => own.name === name || (own.image === image && own.container !== undefined),
           ),
       ),
-  // `intact` is not compared, because a forwarding peer of an older release may drop it.
+  // `intact` is not compared, because a forwarding peer adds it.
   'vm.set': (context, params) => sameRequest(context, 'vm.set', params, 'intact'),
   // The forecast of a move needs a signature, because it stores the VM's disks as images and tells the destination
   // their ids.

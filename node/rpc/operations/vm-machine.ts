@@ -59,10 +59,7 @@ export const VM_MACHINE = {
         .max(64)
         .optional()
         .describe('SHA-256 of the spec that the changes were made for; they are refused if it has changed'),
-      /**
-       * Set between peers to show that no older peer has emptied the maps in `changes`
-       * (node/features/older-peers/forwarded-requests.ts).
-       */
+      /** Set between peers, for those of release 0.3.0 (node/features/older-peers/forwarded-requests.ts). It has no effect here. */
       intact: z.literal(true).optional(),
     }),
     answer: z.object({

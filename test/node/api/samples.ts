@@ -62,8 +62,8 @@ export function leastOf(schema: z.ZodType, given: Readonly<Record<string, unknow
   return Object.fromEntries(Object.entries(sampleOf(schema, given)).filter(([key]) => required.includes(key)))
 }
 
-export const VM = `harbour1-${ULID}`
-export const CARD = { kind: 'user', mac: '52:54:00:11:22:33', forwards: ['8022:22'] }
+const VM = `harbour1-${ULID}`
+const CARD = { kind: 'user', mac: '52:54:00:11:22:33', forwards: ['8022:22'] }
 const SPEC = {
   name: 'web',
   cpus: 2,
