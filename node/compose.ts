@@ -35,7 +35,6 @@ import { hostedAt } from './observation/history/usage.ts'
 import { Bugs } from './base/events/bugs.ts'
 import { Loops } from './toolkit/loops.ts'
 import type { Context } from './features/context.ts'
-import { reportWithCauses } from './features/older-peers/received.ts'
 
 export class Node {
   readonly context: Context
@@ -142,7 +141,6 @@ export class Node {
       ...shared,
       bugs,
       vms: guests.vms,
-      addCauses: reportWithCauses,
       damage: () => images.retention.damageReport(),
       loadHistory,
       traffic,

@@ -282,7 +282,7 @@ export class Session implements Typed {
     }
     if (!Object.hasOwn(RULES, outcome.failure.code))
       throw new Refused(errorEnvelope(outcome.failure, this.peer))
-    const failure = failureWithCauses(method, outcome.failure)
+    const failure = failureWithCauses(outcome.failure)
     if (
       failure.code === 'HOST_ASLEEP' &&
       !this.has('dryRun') &&

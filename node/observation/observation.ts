@@ -105,8 +105,6 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly bugs: Pick<Bugs, 'mark'>
   readonly counts: Counters
-  /** Adds the causes that a peer of an older release leaves out of a sample or a digest. */
-  readonly addCauses: <T extends Sample | Digest>(report: T) => T
   readonly damage: () => Sample['damage']
   readonly jobs: { list(): JobView[] }
   readonly vms: Vms
@@ -269,9 +267,7 @@ export class Observation {
 
   digest(site: string): SeenDigest | undefined {
     const isReachable = (peer: PeerId): boolean => this.liveness.reachability(peer).reachable
-    const seen = digestOf(this.#reports, site, this.#ports.clock.nowMs(), isReachable)
-    // The stored digest stays as it was sent, because this peer passes it on to others.
-    return seen && { ...seen, digest: this.#deps.addCauses(seen.digest) }
+    return digestOf(this.#reports, site, this.#ports.clock.nowMs(), isReachable)
   }
 
   /** Returns the stored digests of these sites (their reports on their VMs and hosts), for a peer that has missed them. */
@@ -396,7 +392,7 @@ export class Observation {
   #receiveSample(from: PeerId, frame: Uint8Array): Verdict {
     const ownSite = this.#config.identity.site
     return this.#judge('sample', () => {
-      const received = this.#deps.addCauses(sample.decode(frame))
+      const received = sample.decode(frame)
       const before = this.#reports.samples.get(received.author)?.value
       const verdict = receiveSample(this.#reports, received, { ...this.#arrivalFrom(from), ownSite })
       const isLeader = this.#deps.agreement.site.role === 'leader'

@@ -60,7 +60,7 @@ export const compactTopic = (mesh: string): string => `/godwit/${mesh}/sites/2`
 
 const counter = integer(0, 2 ** 53 - 1)
 const share = number(0, 1)
-/** The code of the reason `why` (causes.ts). Releases up to 0.2.0 omit it. */
+/** The code of the reason `why` (causes.ts). */
 const cause = optional(readCause)
 
 /**

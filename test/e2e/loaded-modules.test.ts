@@ -20,7 +20,7 @@ const VM_LIST: Uses = {
     'flags of a spec, and the texts of columns',
   'node/cli/credentials/key-file.ts': 'the rows of backup',
   'node/rpc/exact-names.ts': 'the rows of commands that destroy something',
-  'node/features/older-peers/{command-requests,received,sentences}.ts': 'the peer may run an older release',
+  'node/features/older-peers/{command-requests,received}.ts': 'the peer may run an older release',
   'protocols{,/errors}': 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
   'protocols/web/address-attempts.ts': 'any command may connect to a name over a slow link',
@@ -77,7 +77,7 @@ const IDLE_PEER: Uses = {
   'node/features/images/{mesh-references.ts,store}': 'serves chunks, and keeps images from being pruned',
   'node/features/volumes/{host-volumes,salvage-marks,shelf}.ts':
     'any host may be handed the volumes of one that drains',
-  'node/features/older-peers': 'a host of an older release may report at any time',
+  'node/features/older-peers': 'a peer of another release may be asked at any time',
   'node/features/vms/{device-release,disk-labelling,work-completion}.ts': 'loops of every host',
   'node/features/volumes/views.ts': 'any answer may need the hint of a volume',
   'node/features/backups/findings.ts': 'each report of a VM reads what was found wrong with its backups',

@@ -23,7 +23,6 @@ import type { Loop } from '../../toolkit/loops.ts'
 import { hostsOfSite, RECORDED_MS } from '../placement/load.ts'
 import { planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
 import type { Context } from './context.ts'
-import { problemOfNotice } from '../older-peers/sentences.ts'
 
 /**
  * The delay before planning after a change of the site's log. Commands come in bursts, and a new leader must first hear
@@ -156,7 +155,7 @@ const keyOf = (advice: Advice | undefined): string | undefined =>
 
 /** Returns the key of the problem behind each notice of the rebalancing advice. */
 const noticedIn = (advice: Advice | undefined): readonly string[] =>
-  advice?.noticeKeys ?? advice?.notices.map(problemOfNotice) ?? []
+  advice?.noticeKeys ?? advice?.notices ?? []
 
 function* advise(context: Context, advice: Advice | undefined): Routine {
   const { agreement, balance, config, ports } = context

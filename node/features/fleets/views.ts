@@ -15,7 +15,6 @@ import { leadingOf, type Survey, survey, type SurveyedSite } from './survey.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import type { Context } from './context.ts'
 import { readCause } from '../../../protocols/causes.ts'
-import { causeOfSentence } from '../older-peers/sentences.ts'
 
 export const showFleets = (context: Context): FleetStatus[] =>
   fleetsOf(context.agreement.mesh.state).map((fleet) => showFleet(context, fleet))
@@ -140,9 +139,7 @@ function showSite(
     running: isReporterGone ? 0 : Math.max(0, (report?.running ?? 0) - down),
     changes: report?.changes ?? 0,
     conflicts: report?.conflicts ?? 0,
-    ...(report?.why && {
-      cause: report.code ? readCause({ code: report.code }) : causeOfSentence(report.why),
-    }),
+    ...(report?.code && { cause: readCause({ code: report.code }) }),
     why:
       contact === 'outdated'
         ? `install godwit ${config.version} (feature level ${agreement.mesh.level}) or newer on all its hosts`

@@ -37,6 +37,6 @@ export function findUnmadeDisk(
   return undefined
 }
 
-/** Returns the id of an image that the VM's host or standby has failed to download. An older peer may give only its start. */
+/** Returns the id of an image that the VM's host or standby has failed to download. */
 export const missingImageOf = ({ cause, copy }: VmView): string | undefined =>
   [cause, copy?.cause].find((each) => each?.code === 'no-image')?.image

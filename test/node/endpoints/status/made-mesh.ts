@@ -10,7 +10,6 @@ import {
   statusView,
   vmView,
 } from '../../cli/support.ts'
-import { reportWithCauses } from '../../../../node/features/older-peers/received.ts'
 
 const NAMES =
   'aalst antwerp arlon ath bruges brussels charleroi deinze diest dinant eeklo eupen geel genk ghent halle hasselt head-office huy ieper kortrijk leuven lier liege lokeren mechelen menen mons namur ninove ostend ronse seraing spa tienen tournai turnhout verviers wavre zottegem'.split(
@@ -124,7 +123,7 @@ export function madeMesh(nowMs: number, trouble: Trouble = {}): MadeMesh {
     status,
     sites,
     peers,
-    ...reportWithCauses({ vms }),
+    vms,
     jobs,
   })
   return {

@@ -8,7 +8,6 @@ import type { SiteVm } from '../../../../node/state/site.ts'
 import type { PeerView, StatusView, VmView } from '../../../../node/rpc/views.ts'
 import { long } from '../../../tier.ts'
 import { PairMesh } from './support.ts'
-import { answerWithCauses } from '../../../../node/features/older-peers/received.ts'
 
 const status = (mesh: PairMesh, at: string): StatusView => mesh.value<StatusView>(at, 'status', {})
 const kinds = (mesh: PairMesh, at: string): string[] => status(mesh, at).problems.map(({ kind }) => kind)
@@ -124,9 +123,14 @@ test('a VM is said to wait only once its disarming has lasted', (t) => {
   t.is(describeCopy({ ...copy, since: '2026-11-21T11:00:00.000Z' }), 'waits: it needs b')
 })
 
-test('the copy of an older peer is not said twice to be catching up', (t) => {
-  const copy = { state: 'catching-up', at: 'b', why: 'its copy is catching up' } as const
-  t.is(describeCopy(answerWithCauses('vm.show', { vm: { copy } }).vm.copy), 'catching up on b')
+test('a copy is not said twice to be catching up', (t) => {
+  const copy = {
+    state: 'catching-up',
+    at: 'b',
+    why: 'its copy is catching up',
+    cause: { code: 'catching-up' },
+  } as const
+  t.is(describeCopy(copy), 'catching up on b')
   t.is(describeCopy({ state: 'catching-up', at: 'b', why: 'a timeout' }), 'catching up on b: a timeout')
 })
 

@@ -6,7 +6,7 @@ import type { SharedPort } from '../../../../node/features/monitoring/problems/r
 import { groupView, jobView } from '../../cli/support.ts'
 import type { FleetSiteView, FleetStatus } from '../../../../node/rpc/operations/rollouts.ts'
 import { madeMesh, type Trouble } from '../../endpoints/status/made-mesh.ts'
-import { reportWithCauses } from '../../../../node/features/older-peers/received.ts'
+import { because, type Reason } from '../../../../protocols/causes.ts'
 
 const NOW = Date.parse('2026-11-21T12:00:00.000Z')
 
@@ -17,7 +17,7 @@ export function known(trouble: Trouble = {}, change: Partial<Known> = {}): Known
     status,
     sites,
     peers,
-    ...reportWithCauses({ vms }),
+    vms,
     jobs,
     ...change,
   }
@@ -30,8 +30,10 @@ const status = (change: Partial<Known['status']>): Known =>
 export const peer = (change: Partial<PeerView>): Known =>
   known({}, { peers: known().peers.map((each, at) => (at === 1 ? { ...each, ...change } : each)) })
 
-const copy = (state: NonNullable<VmView['copy']>['state'], why: string): Known =>
-  known(vmWith({ copy: { state, why, at: 'heron', isAutomatic: true, since: '2026-11-21T11:00:00.000Z' } }))
+const copy = (state: NonNullable<VmView['copy']>['state'], reason: Reason): Known =>
+  known(
+    vmWith({ copy: { state, ...reason, at: 'heron', isAutomatic: true, since: '2026-11-21T11:00:00.000Z' } }),
+  )
 
 const siteFailover = (state: 'waits' | 'unarmed', why: string): Known =>
   known(vmWith({ siteFailover: { state, why, at: 'hill/mast', since: '2026-11-21T11:00:00.000Z' } }))
@@ -235,7 +237,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       others: ['image debian-12'],
     },
   }),
-  'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
+  'waiting-vm': copy('disarming', because('other', 'it needs heron or a majority of its site')),
   'cut-off-vm': siteFailover('waits', 'it is armed, so hill/mast may have taken it over'),
   'missing-disks': known(vmWith({ state: 'failed', lacksDisks: { hasPoint: true } })),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
@@ -248,7 +250,9 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'slow-vm': known(
     vmWith({ state: 'starting', slow: true, why: 'the start of its guest has taken more than 30 s' }),
   ),
-  'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
+  'stuck-vm': known(
+    vmWith({ state: 'paused', why: 'disk full', cause: { code: 'paused', by: 'disk-full' } }),
+  ),
   'starved-vm': known(
     vmWith({
       state: 'paused',
@@ -267,8 +271,12 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'incomplete-vm': known(
     vmWith({ incomplete: { doneBytes: 2 * 2 ** 30, totalBytes: 20 * 2 ** 30, leftMs: 3_000_000 } }),
   ),
-  'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
-  'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
+  'paused-vm': known(
+    vmWith({ state: 'paused', why: 'paused by an operator', cause: { code: 'paused', by: 'operator' } }),
+  ),
+  'sleeping-vm': known(
+    vmWith({ state: 'asleep', why: 'it has suspended itself', cause: { code: 'paused', by: 'asleep' } }),
+  ),
   'missing-device': known(
     vmWith({ deviceFault: { device: 'printer', why: 'it is unplugged or switched off' } }),
   ),
@@ -292,8 +300,12 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     ],
   },
-  'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
-  'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
+  'unsynced-copy': copy('out-of-sync', because('disk-full', 'the disk of heron is full')),
+  'paused-protection': known(
+    vmWith({
+      unprotected: { kind: 'paused', why: 'the disk of /srv is full', cause: { code: 'disk-full' } },
+    }),
+  ),
   'late-replica': known(
     vmWith({
       safeAt: '2026-11-21T11:00:00.000Z',
@@ -301,7 +313,13 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     }),
   ),
   'failed-backup': known(
-    vmWith({ backupFault: { kind: 'backup', why: 'cannot use /mnt/usb: its disk is full' } }),
+    vmWith({
+      backupFault: {
+        kind: 'backup',
+        why: 'cannot use /mnt/usb: its disk is full',
+        cause: { code: 'disk-full' },
+      },
+    }),
   ),
   'silent-place': known({ jobs: [{ ...jobView, kind: 'backup', state: 'running', phase: SILENT_PHASE }] }),
   'failed-verification': known(
@@ -319,13 +337,13 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       takeover: { from: 'heron', how: 'copy', at: '2026-11-21T11:40:00Z', stateAt: '2026-11-21T11:37:58Z' },
     }),
   ),
-  'unarmed-vm': copy('in-sync', 'its site has no witness'),
+  'unarmed-vm': copy('in-sync', because('no-witness', 'its site has no witness')),
   'no-site-failover': siteFailover('unarmed', 'the transfer to hill takes too long'),
   'missed-site-rule': {
     ...known({}),
     missedRules: { kinds: new Map([[known({}).vms[1]?.id ?? '', ['replicas']]]), maySettle: true },
   },
-  'lagging-copy': copy('catching-up', 'its copy is catching up'),
+  'lagging-copy': copy('catching-up', because('catching-up', 'its copy is catching up')),
   'lost-ingress': sharedPort([], [heron, quay]),
   'lost-entry-host': sharedPort([quay], [heron]),
   'few-image-copies': known(

@@ -1,5 +1,6 @@
 /** Problems from the states that a peer can be in: what comes first, what is joined, and what is left out because it follows from another. */
 import test from 'ava'
+import { because } from '../../../../protocols/causes.ts'
 import { COMMANDS } from '../../../../node/cli/commands.ts'
 import { GLOBAL_OPTIONS, LIST_OPTIONS } from '../../../../node/cli/command.ts'
 import { type Known, PROBLEMS, problemsOf } from '../../../../node/features/monitoring/problems/problems.ts'
@@ -65,9 +66,14 @@ test('each kind has a cause, and a command that exists', (t) => {
 })
 
 test('VMs whose remedies differ are not joined', (t) => {
-  const whys = ['its site has no witness', 'heron cannot start it: port 80/tcp is in use']
+  const reasons = [
+    because('no-witness', 'its site has no witness'),
+    because({ code: 'port-in-use', port: '80/tcp' }, 'heron cannot start it: port 80/tcp is in use'),
+  ]
   const copy = { state: 'in-sync', at: 'heron', since: '2026-11-21T11:00:00.000Z' } as const
-  const unarmed = known({ change: (vm, at) => (whys[at] ? { ...vm, copy: { ...copy, why: whys[at] } } : vm) })
+  const unarmed = known({
+    change: (vm, at) => (reasons[at] ? { ...vm, copy: { ...copy, ...reasons[at] } } : vm),
+  })
   const details = new Map(unarmed.vms.map(({ id }) => [id, { spec: { nics: [] }, protect: {} }]))
   t.deepEqual(
     problemsOf({ ...unarmed, details })
@@ -78,7 +84,10 @@ test('VMs whose remedies differ are not joined', (t) => {
 })
 
 test('what is to be done now comes first', (t) => {
-  const both = known({ ...vmWith({ state: 'paused', why: 'paused by an operator' }), cut: ['arlon'] })
+  const both = known({
+    ...vmWith({ state: 'paused', why: 'paused by an operator', cause: { code: 'paused', by: 'operator' } }),
+    cut: ['arlon'],
+  })
   t.deepEqual(kinds(both), ['cut-off-site', 'paused-vm'])
 })
 

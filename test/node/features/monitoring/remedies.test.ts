@@ -6,9 +6,8 @@ import type { ProblemView, VmView } from '../../../../node/rpc/views.ts'
 import { ABILITIES, simulated } from '../../../pairs/simulated.ts'
 import { long } from '../../../tier.ts'
 import { known } from './examples.ts'
-import { reportWithCauses } from '../../../../node/features/older-peers/received.ts'
 import { advise } from '../../../../node/features/monitoring/problems/advice.ts'
-import type { Cause } from '../../../../protocols/causes.ts'
+import { because, type Cause } from '../../../../protocols/causes.ts'
 
 const well = known()
 const till = well.vms.find(({ site }) => site === 'arlon') as VmView
@@ -20,7 +19,7 @@ function advised(change: Partial<VmView>, detail?: Partial<Detail>, more?: Parti
   )
   const [problem] = problemsOf({
     ...well,
-    ...reportWithCauses({ vms: [{ ...till, ...change }] }),
+    vms: [{ ...till, ...change }],
     details,
     ...more,
   })
@@ -37,18 +36,14 @@ test('an uncertain move is cancelled by force only once its destination was remo
 
 test('a cause that passes costs no protection', (t) => {
   for (const state of ['in-sync', 'out-of-sync'] as const)
-    for (const why of [
-      'b is unknown',
-      'b cannot vote now',
-      'b is fetching what its next start needs',
-      'b cannot start it yet: a timeout',
-      'no host can hold its copy: b is unreachable',
-    ])
-      t.is(advised({ copy: { ...copy, state, why } }, {}), 'vm show VM', why)
+    for (const code of ['temporary', 'silent-voter'] as const)
+      t.is(advised({ copy: { ...copy, state, ...because(code, 'b is unknown') } }, {}), 'vm show VM', code)
 })
 
 test('a VM that can have no copy keeps its replicas, or gets one', (t) => {
-  const alone = { copy: { ...copy, state: 'out-of-sync', why: 'its site has no other host' } } as const
+  const alone = {
+    copy: { ...copy, state: 'out-of-sync', ...because('no-standby', 'its site has no other host') },
+  } as const
   t.is(advised(alone, {}), 'vm protect VM --rpo off --failover manual --replica head-office')
   t.is(
     advised(alone, { protect: { replicas: ['gone', 'aalst'], remoteRpo: '30s' } }),
@@ -68,7 +63,9 @@ test('no advice names a limited site for the data of another site', (t) => {
     ({ unprotected: { kind: 'late', why: 'it has no holder', cause } }) as Partial<VmView>
   const rule = { protect: { replicas: ['gone', 'aalst'] } }
   const refused = { code: 'site-limited', site: 'arlon', at: 'aalst' } as const
-  const alone = { copy: { ...copy, state: 'out-of-sync', why: 'its site has no other host' } } as const
+  const alone = {
+    copy: { ...copy, state: 'out-of-sync', ...because('no-standby', 'its site has no other host') },
+  } as const
   for (const cause of [{ code: 'no-holder' } as const, refused]) {
     t.is(advised(late(cause), rule, limiting('antwerp')), 'vm protect VM --replica antwerp')
     t.is(advised(late(cause), rule, limiting()), 'vm protect VM --replica arlon')
@@ -92,11 +89,11 @@ test('no advice names a limited site for the data of another site', (t) => {
 test('only the port that is taken changes, and secrets are sealed for the site of the VM', (t) => {
   const spec = { nics: [{ kind: 'user', forwards: ['8022:22', '127.0.0.1:80:80'] }] } as Detail['spec']
   t.regex(
-    advised({ state: 'failed', why: 'port 80/tcp of its host is in use' }, { spec }),
+    advised({ state: 'failed', cause: { code: 'port-in-use', port: '80/tcp' } }, { spec }),
     /^vm set VM --forward 8022:22 --forward 127.0.0.1:2\d{4}:80$/,
   )
   t.is(
-    advised({ state: 'failed', why: 'the secrets of till are sealed for another site' }),
+    advised({ state: 'failed', cause: { code: 'sealed' } }),
     'vm seal VM --secret NAME=file:PATH --for arlon',
   )
 })
@@ -153,15 +150,14 @@ test('a missing folder of disks comes before the restore that it would refuse', 
 
 test('a host that does not get to sleep is woken for a copy', (t) => {
   const peers = [...well.peers, { ...well.peers.find(({ name }) => name === till.host)!, id: 'b', name: 'b' }]
-  const why = 'no host can hold its copy: b is going to sleep'
-  t.is(advised({ copy: { ...copy, state: 'out-of-sync', why } }, {}, { peers }), 'peer wake arlon/b')
+  const reason = because({ code: 'resting', host: 'b' }, 'no host can hold its copy: b is going to sleep')
+  t.is(advised({ copy: { ...copy, state: 'out-of-sync', ...reason } }, {}, { peers }), 'peer wake arlon/b')
 })
 
 test('a holder without room is told to make some', (t) => {
-  const why = `${till.host} has no room: its disk is full`
-  t.is(advised({ unprotected: { kind: 'late', why } }, {}), 'image prune')
-  const full = `${till.host} cannot start it yet: the disk of chunks is full`
-  t.is(advised({ copy: { ...copy, at: till.host, state: 'in-sync', why: full } }, {}), 'image prune')
+  const full = because({ code: 'disk-full', host: till.host }, `${till.host} has no room: its disk is full`)
+  t.is(advised({ unprotected: { kind: 'late', ...full } }, {}), 'image prune')
+  t.is(advised({ copy: { ...copy, at: till.host, state: 'in-sync', ...full } }, {}), 'image prune')
 })
 
 for (const [lacking, verb] of [
