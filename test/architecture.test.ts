@@ -57,9 +57,6 @@ const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
     'node/cli/session.ts',
     'node/cli/spec-change.ts',
     'node/parts/guests.ts',
-    'node/features/moves/preflight.ts',
-    'node/features/vms/power.ts',
-    'node/features/vms/work-completion.ts',
   ],
 }
 

@@ -33,22 +33,18 @@ export type Known = Asked & {
   readonly engine: Engine | undefined
   /**
    * The destination's reason why it cannot take the running guest, or empty if it can. It is undefined if the
-   * destination has not said, as with older releases.
+   * destination has not said.
    */
   readonly answered: string | undefined
-  /** Whether the destination preserves a guest's power state (paused, asleep or off). Older releases do not. */
-  readonly keepsRest: boolean | undefined
 }
 
 /** Returns the reason why the guest must be shut down for the move, or an empty string if it can keep its memory. */
-export function whyCold({ mode, guest, engine, answered, keepsRest, limit }: Known): string {
+export function whyCold({ mode, guest, engine, answered, limit }: Known): string {
   if (mode === 'cold') return 'it was asked for'
   if (limit !== undefined) return limit
   if (guest === 'stuck') return 'a fault has paused the guest'
   if (engine === undefined) return 'its host cannot send a running guest'
   if (answered === undefined) return 'the destination has not said that it can take a running guest'
-  if (answered === '' && isResting(guest) && keepsRest !== true)
-    return 'the destination is of an earlier version, which would resume it'
   return answered
 }
 
@@ -57,13 +53,8 @@ export function whyCold({ mode, guest, engine, answered, keepsRest, limit }: Kno
  * @param to The destination, as the operator named it.
  */
 export function whyRefused(vm: string, known: Known, to = ''): Failure | undefined {
-  const { guest, keepsRest, mode, pauseMsMax } = known
+  const { guest, mode, pauseMsMax } = known
   const refused = (why: string, next: string): Failure => ({ code: 'MOVE_REFUSED', vm, why, next })
-  if (restOf(known) === 'off' && keepsRest !== true)
-    return refused(
-      'its guest is off, and a destination of an earlier version would start it',
-      `godwit vm stop ${vm}`,
-    )
   const why = whyCold(known)
   if (why === '' || !hasMemory(guest)) return undefined
   const cold = `godwit vm move ${vm}${to && ` --to ${to}`} --mode cold`

@@ -113,7 +113,7 @@ export type Source = Costs &
      * The destination's answer from its `seeded` message. `isOutdated` means that the guest's CPU has changed since
      * that answer.
      */
-    answer: (Pick<Known, 'answered' | 'keepsRest'> & { readonly isOutdated?: true }) | undefined
+    answer: (Pick<Known, 'answered'> & { readonly isOutdated?: true }) | undefined
     /**
      * The reason why the guest must be off during the move, or empty if it can keep running. It is undefined until the
      * destination has answered.
@@ -715,7 +715,7 @@ function receive(source: Source, message: Message): SourceEffect[] {
       noteCost(source, message.cost)
       if (source.phase !== 'seeding' || (message.round ?? source.round) < source.round) return []
       source.wishes ??= message.wishes ?? { mode: 'auto' }
-      source.answer = { answered: message.whyCold, keepsRest: message.keepsRest }
+      source.answer = { answered: message.whyCold }
       return decideMode(source) ?? afterRound(source, message.round)
     case 'awaiting':
       if (source.phase !== 'readying' || message.attempt !== source.attempt) return []
@@ -748,7 +748,6 @@ function decideMode(source: Source): SourceEffect[] | undefined {
   const known: Known = {
     mode: 'auto',
     answered: undefined,
-    keepsRest: undefined,
     ...wishes,
     ...answer,
     engine,

@@ -169,7 +169,7 @@ export const PEER_QUESTIONS = {
       whyCold: z.string().optional(),
       /** Whether this host supports `guest.check`. */
       checks: z.boolean().optional(),
-      /** Set if this host leaves an arriving guest paused or off, as it was at the source. Older releases do not. */
+      /** Always set. Without it, a source of release 0.3.0 moves no guest that is paused or off. */
       keepsRest: z.literal(true).optional(),
       /** This host's own addresses on the VM's bridges. */
       addresses: z.record(z.string(), z.array(z.string()).readonly().optional()).optional(),

@@ -225,9 +225,8 @@ const shape = tagged({
   }),
   /**
    * Destination → source: all images are fetched and verified. `whyCold` says why the destination cannot take the guest
-   * live. It is empty if it can, and absent in earlier versions. `wishes` repeats the options of the first `seed`.
-   * `keepsRest` means that the destination understands the field `rest`, by which a guest stays paused or off on
-   * arrival.
+   * live. It is empty if it can. `wishes` repeats the options of the first `seed`. `keepsRest` is always set, because
+   * without it a source of release 0.3.0 moves no guest that is paused or off.
    */
   seeded: record({
     m: ulid,

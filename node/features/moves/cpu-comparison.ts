@@ -1,7 +1,6 @@
 /**
  * Compares the guest's CPU with the destination's, at the source of a move. In the preflight the destination answers
- * with its platform. The source does the comparison, because peers of older releases would refuse a request that named
- * the guest's CPU.
+ * with its platform. The source does the comparison, because the request does not name the guest's CPU.
  */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Engine, platform as platformShape } from '../../../protocols/move/messages.ts'
@@ -9,17 +8,14 @@ import { refuse } from '../../../protocols/outcome.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { whyNoCpu } from './host/cpu-model-checks.ts'
-import { whyCold, whyColdAtOlder } from './host/live-checks.ts'
+import { whyCold } from './host/live-checks.ts'
 import { refusedMove } from './host/remedies.ts'
 import type { Context } from './context.ts'
 
 type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
 type Answered = { readonly host: PeerId; readonly whyCold?: string | undefined; readonly platform?: unknown }
 
-/**
- * Returns only the driver and version of the hypervisor that runs the guest, which are the fields that peers of every
- * release accept.
- */
+/** Returns the driver and version of the hypervisor that runs the guest, which is all that `move.check-host` accepts. */
 export function askedEngine({ ports }: Context, vm: VmId): Engine | undefined {
   const engine = ports.drivers.of(vm).transfer?.engine(vm)
   return engine && { driver: engine.driver, version: engine.version }
@@ -32,10 +28,7 @@ export function askedEngine({ ports }: Context, vm: VmId): Engine | undefined {
 export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, answer: T): T {
   const { transfer } = context.ports.drivers.of(vm.id)
   const engine = transfer?.engine(vm.id)
-  if (answer.platform === undefined) {
-    const why = answer.whyCold === '' && engine !== undefined ? whyColdAtOlder(engine) : undefined
-    return why === undefined ? answer : { ...answer, whyCold: why }
-  }
+  if (answer.platform === undefined) return answer
   const there = platformShape(answer.platform, 'platform')
   const spec = specOf(vm)
   const why = whyNoCpu(spec, there, transfer?.platform(spec.arch))

@@ -4,7 +4,6 @@
  * refusal names a site that has one.
  */
 import { WAN_BYTES_PER_S } from '../../../protocols/limits.ts'
-import type { PeerId } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, within } from '../../base/routine.ts'
 import { LAN_BYTES_PER_S, ranked } from '../../placement/sites/offers.ts'
@@ -33,15 +32,13 @@ const FORECAST_KEPT_MS = 60_000
 /** The longest time that a refusal waits to find another site that it can suggest. */
 const ADVICE_MS = 3_000
 
-type Found = Target & { readonly host: PeerId }
-
 type Move = {
   readonly vm: SiteVm
   /** Whether the VM's fleet forbids moving it to another site. */
   readonly isBound: boolean
   /** Checks a move to that site, and returns the host that the site chooses. */
   readonly check: (site: string) => Routine<Target>
-  readonly forecast: (to: Found) => Routine<MoveForecast>
+  readonly forecast: (to: Target) => Routine<MoveForecast>
   readonly restartsGuest: (to: Target) => boolean
 }
 
@@ -76,27 +73,30 @@ function allowsOtherSites({ agreement }: Context, vm: SiteVm): boolean {
   return allows(vm) && boundTo(vm, Object.values(agreement.site.state.vms), () => true).every(allows)
 }
 
-function askSites(context: Context, { check, vm }: Move, home: Outcome<Target>): Routine<Collected<Found>> {
+function askSites(context: Context, { check, vm }: Move, home: Outcome<Target>): Routine<Collected<Target>> {
   const { budgets, config } = context
-  function* probe({ id }: Site): Routine<Found> {
+  function* probe({ id }: Site): Routine<Target> {
     const isHome = id === config.identity.site
     const spent = isHome ? undefined : (budgets.spent() ?? budgets.spent(id))
     if (spent !== undefined) refuse({ code: 'BUDGET_SPENT', site: spent })
-    const to = isHome ? must(home) : yield* check(id)
-    return { ...to, host: to.host ?? '' }
+    return isHome ? must(home) : yield* check(id)
   }
   const isMetered = (site: string): boolean =>
     site !== config.identity.site && (budgets.isMetered(site) || (budgets.isMetered() && home.ok))
-  return collectOffers<Found>(context, { id: vm.id, spec: specOf(vm), probe, isMetered })
+  return collectOffers<Target>(context, { id: vm.id, spec: specOf(vm), probe, isMetered })
 }
 
-function* chooseOffer(context: Context, move: Move, { offers, refusals }: Collected<Found>): Routine<Target> {
+function* chooseOffer(
+  context: Context,
+  move: Move,
+  { offers, refusals }: Collected<Target>,
+): Routine<Target> {
   const cold = offers.filter(({ found }) => move.restartsGuest(found))
   const worse = cold.length < offers.length ? cold : []
   const able = offers.filter((offer) => !worse.includes(offer))
   const others = [...worse.map(({ site }) => ({ site, why: 'the guest would have to restart' })), ...refusals]
   const endMs = context.ports.clock.nowMs() + FORECASTS_MS
-  const timed: (Offered<Found> & { seconds: number })[] = []
+  const timed: (Offered<Target> & { seconds: number })[] = []
   // The moves to the candidate sites are forecast one after the other, because parallel speed tests would share this
   // site's uplink.
   for (const offer of able) {
@@ -116,7 +116,7 @@ function* chooseOffer(context: Context, move: Move, { offers, refusals }: Collec
 function* estimateSeconds(
   context: Context,
   move: Move,
-  to: Found,
+  to: Target,
   endMs: number,
 ): Routine<number | undefined> {
   const { config, ports, shared } = context

@@ -13,7 +13,7 @@ import { hasMemory, type Known, restOf, whyCold, whyRefused } from '../../../mig
 import { wayBack, withBridges } from './host/bridge-map.ts'
 import { printWindow } from './host/cutover-window.ts'
 import { forecast } from './forecast.ts'
-import { preflight, type Target } from './preflight.ts'
+import { type NamedTarget, preflight, type Target } from './preflight.ts'
 import { runningSpec, whyNeverLive } from './host/running-spec.ts'
 import { strandedCards } from '../../drivers/network/bridge-subnets.ts'
 import { replicaWarnings } from './replica-warnings.ts'
@@ -75,7 +75,7 @@ export const MOVES = {
     refuseIf(whyNotNow(context, vm))
 
     const job = assigned?.job ?? newUlid(ports.clock.wallMs(), ports.dice)
-    const { choice, host = '', site } = target
+    const { choice, host, site } = target
     const known = knownOf(context, vm, params, target)
     const { bridges, evacuates, renames } = params
     const changes = { bridges, renames, isEvacuation: evacuates !== undefined }
@@ -143,7 +143,7 @@ function* forecastMove(context: Context, call: Call<Params<'vm.forecast'>>): Rou
   const isLeaving = to.site !== context.config.identity.site
   const site = isLeaving ? context.agreement.mesh.state.sites[to.site]?.name : undefined
   const made = { ...(yield* forecastTo(context, vm, params, to)), ...(site && { site }) }
-  if (params.earlier === undefined || to.host === undefined) return made
+  if (params.earlier === undefined) return made
   return { ...made, ...supposedOn(to.host, asArriving(vm, params)) }
 }
 
@@ -154,7 +154,6 @@ function* forecastTo(
   to: Target,
 ): Routine<MoveForecast> {
   const { choice, host } = to
-  if (host === undefined) refuse({ code: 'UNSUPPORTED', what: 'a forecast by an older peer' })
   const known = knownOf(context, vm, params, to)
   const isRunning = hasMemory(known.guest)
   const terms = {
@@ -231,7 +230,6 @@ function knownOf(
     engine,
     answered: to.whyCold,
     limit: whyNeverLive(vm.spec, vms.startedSpec(vm.id), engine),
-    keepsRest: to.keepsRest,
   }
 }
 
@@ -244,7 +242,6 @@ function warningsOf(
   known: Known,
 ): { warnings?: string[] } {
   const { addresses, host } = to
-  if (host === undefined) return {}
   const isLive = hasMemory(known.guest) && whyCold(known) === ''
   const spec = (isLive && runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined)) || vm.spec
   const cards =
@@ -344,7 +341,7 @@ function* tryGuestChecks(context: Context, vm: SiteVm, params: Params<'vm.move'>
   if (checks.some((check) => serverOf(check)?.path)) refuseIf(agreement.mesh.lacks(PAIRS))
   if (to.checks !== true)
     refuseMove(
-      'its destination cannot check it: it is of an earlier version, keeps other sites out of its guests, or is not connected to this host',
+      'its destination cannot check it: it keeps other sites out of its guests, or is not connected to this host',
     )
   if (ifCheckFails !== 'stay' && wayBack(vm, bridges) === undefined)
     refuseMove('after a failed check it could not move back: --map-bridge joins two of its bridges to one')
@@ -393,7 +390,7 @@ function whyDamaged({ retention }: Context, vm: SiteVm, to: PeerId | undefined):
 }
 
 /** @throws GodwitError */
-function targetOf(context: Context, { host, name }: SiteVm, { to, undrained }: Checked): Target {
+function targetOf(context: Context, { host, name }: SiteVm, { to, undrained }: Checked): NamedTarget {
   const target = must(findTarget(context, to))
   if (target.host === undefined) return target
   if (target.host === host) refuse({ code: 'MOVE_REFUSED', vm: name, why: { say: 'there-already' } })

@@ -9,10 +9,6 @@
  *
  * The site chooses by what hosts publish. If the operator has named no host, and the chosen host refuses the VM or
  * cannot take its running guest, the site's other hosts are asked in turn.
- *
- * A peer of an earlier version does not know these requests. The move then finds any obstacle only when it reserves
- * capacity. Such a peer would accept a VM with a spec key that it does not know, and never start it, so that move is
- * refused here.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -21,7 +17,6 @@ import { attempt, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { SITE_UNREACHABLE } from '../../base/reasons.ts'
 import type { SiteVm } from '../../state/site.ts'
-import { unasked } from '../older-peers/missing-checks.ts'
 import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
 import { roomiest } from './host/running-spec.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -32,10 +27,13 @@ import { withDiskSize } from '../../state/quotas.ts'
 import { whyNotTakenAlong } from '../../state/volumes.ts'
 import type { Context } from './context.ts'
 
-/** The destination of a move, with the host's preflight answer once it has arrived. */
+/** The destination of a move as the operator has named it. */
+export type NamedTarget = { readonly site: string; readonly host: PeerId | undefined }
+
+/** The chosen destination of a move, with the host's preflight answer if the host is connected. */
 export type Target = Partial<Answer<'move.check-host'>> & {
   readonly site: string
-  readonly host: PeerId | undefined
+  readonly host: PeerId
   /** The offers and refusals from which `--to auto` has chosen a site. */
   readonly choice?: ChoiceView
 }
@@ -58,16 +56,20 @@ type Moving = SiteVm & {
 const HOSTS_TRIED_MAX = 8
 
 /**
- * Returns the target with the host that was chosen. The host is `undefined` if the site chooses it only when capacity
- * is reserved.
+ * Returns the target with the host that was chosen.
  *
  * @param isLiveWanted Whether the guest is to keep its memory.
  */
-export function* preflight(context: Context, vm: Moving, to: Target, isLiveWanted: boolean): Routine<Target> {
+export function* preflight(
+  context: Context,
+  vm: Moving,
+  to: NamedTarget,
+  isLiveWanted: boolean,
+): Routine<Target> {
   const isGood = (outcome: Outcome<Target>): boolean => outcome.ok && !(isLiveWanted && outcome.value.whyCold)
   const first = yield* checkAtSite(context, vm, to)
   let best = first.outcome
-  if (to.host !== undefined || first.chosen === undefined || isGood(best)) return must(best)
+  if (to.host !== undefined || isGood(best)) return must(best)
   const others = connectedOf(context, to.site).filter((host) => host !== first.chosen)
   for (const host of others.slice(0, HOSTS_TRIED_MAX)) {
     const other = yield* attempt(preflight(context, vm, { ...to, host }, isLiveWanted))
@@ -78,9 +80,9 @@ export function* preflight(context: Context, vm: Moving, to: Target, isLiveWante
 }
 
 /** `chosen` is the host that the site has chosen, and `outcome` is the answer of that host. */
-type Choice = { readonly chosen?: PeerId; readonly outcome: Outcome<Target> }
+type Choice = { readonly chosen: PeerId; readonly outcome: Outcome<Target> }
 
-function* checkAtSite(context: Context, vm: Moving, to: Target): Routine<Choice> {
+function* checkAtSite(context: Context, vm: Moving, to: NamedTarget): Routine<Choice> {
   const { agreement, config } = context
   const { id, name, spec, running, epoch, disks, earlier = [], host: from } = vm
   const there = connectedOf(context, to.site)
@@ -103,22 +105,19 @@ function* checkAtSite(context: Context, vm: Moving, to: Target): Routine<Choice>
   }
   const followers = yield* followersOf(context, vm, to.site, vm.along ?? [])
   const group = followers.length > 0 && { followers }
-  const placed = yield* attempt(ask(context, peer, 'move.check', { ...question, ...group }))
-  if (isUnknown(placed)) return { outcome: unasked(context, vm, to, peer) }
-  const { host } = must(placed)
+  const { host } = yield* ask(context, peer, 'move.check', { ...question, ...group })
   // A host that is not connected is not asked here. The move itself checks it later.
   if (host !== config.identity.peer && !there.includes(host))
     return { chosen: host, outcome: ok({ ...to, host }) }
   return { chosen: host, outcome: yield* attempt(checkAtHost(context, vm, { ...to, host })) }
 }
 
-function* checkAtHost(context: Context, vm: Moving, to: Target & { host: PeerId }): Routine<Target> {
+function* checkAtHost(context: Context, vm: Moving, to: Target): Routine<Target> {
   const { id, running, spec } = vm
   const engine = askedEngine(context, id)
   const question = { vm: id, spec, ...(engine && { engine }) }
-  const checked = yield* attempt(ask(context, to.host, 'move.check-host', question))
-  if (isUnknown(checked)) return must(unasked(context, vm, to, to.host))
-  const answered = withCpuCompared(context, vm, { ...to, ...must(checked) })
+  const checked = yield* ask(context, to.host, 'move.check-host', question)
+  const answered = withCpuCompared(context, vm, { ...to, ...checked })
   if (running === undefined || answered.whyCold !== '') return answered
   const asItRuns = yield* attempt(ask(context, to.host, 'move.check-host', { vm: id, spec: running }))
   if (asItRuns.ok) return answered
@@ -127,6 +126,3 @@ function* checkAtHost(context: Context, vm: Moving, to: Target & { host: PeerId 
   const whyCold = `for the hardware that it has until its next start, ${spelled(failure.why)}`
   return { ...answered, whyCold }
 }
-
-const isUnknown = (outcome: Outcome<unknown>): boolean =>
-  !outcome.ok && outcome.failure.code === 'UNSUPPORTED'

@@ -20,7 +20,6 @@ import { hasTwin, withMachine } from '../../toolkit/machine-claims.ts'
 import { poolIn } from '../../vm/pools.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { confirmedAtHost } from '../older-peers/missing-checks.ts'
 import { checkPoolRoom } from './pool-room.ts'
 import { showVm, wantedNow } from './list.ts'
 import { recordWanted, waitUntilReleased } from './without-majority.ts'
@@ -45,7 +44,7 @@ const UNKNOWN_MS = 10_000
 export const VM_POWER = {
   *'vm.start'(context, call) {
     const { force } = call.params
-    const vm = yield* confirmedAtHost(context, call, 'running')
+    const vm = yield* atHost(context, call)
     yield* checkBar(context, vm)
     if (force) claim(context, vm)
     yield* waitUntilReleased(context, vm, force)
@@ -54,7 +53,7 @@ export const VM_POWER = {
   },
 
   *'vm.stop'(context, call) {
-    const vm = yield* confirmedAtHost(context, call, 'stopped')
+    const vm = yield* atHost(context, call)
     return yield* setWanted(context, vm, 'stopped', call.params.kill)
   },
 

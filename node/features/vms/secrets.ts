@@ -68,7 +68,7 @@ function* addEnvelope(context: Context, { id, name }: SiteVm, params: Params<'vm
 export function* checkSecretsAt(
   context: Context,
   vm: SiteVm,
-  to: { readonly site: string; readonly host?: PeerId | undefined },
+  to: { readonly site: string; readonly host: PeerId },
 ): Routine {
   const { id, name } = vm
   const { envelopes } = splitSealed((yield* storedUserData(context, id)) ?? '')
@@ -76,6 +76,5 @@ export function* checkSecretsAt(
   const site = context.agreement.mesh.state.sites[to.site]?.name ?? to.site
   const envelope = envelopes.find((each) => audienceOf(each).site === site)
   if (envelope === undefined) refuse({ code: 'SEALED', vm: name, site, why: 'site' })
-  if (to.host === undefined) refuse({ code: 'UNSUPPORTED', what: 'a VM with secrets at an older peer' })
   yield* ask(context, to.host, 'secrets.check', { vm: id, name, project: projectOf(vm), envelope })
 }

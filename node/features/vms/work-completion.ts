@@ -6,14 +6,12 @@
  *   addresses  the log has withdrawn the proposal, which frees the addresses that no VM has got
  *   shutdown   the guest is known to have ended
  */
-import { OWNED_FACTS } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import { keyOf, type Proposal, type Work } from '../../reconcile/pending-work.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { catchUp, proposeSite } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
-import { flushSiteLog, unrecordedDrills } from '../older-peers/late-proposals.ts'
 import type { Context } from './context.ts'
 
 export const WORK_COMPLETION: Loop<Context> = {
@@ -34,9 +32,7 @@ export const WORK_COMPLETION: Loop<Context> = {
 }
 
 const dueWork = (context: Context): Work[] =>
-  [...context.vms.pendingWork.released(), ...unrecordedDrills(context)].filter(
-    (work) => !awaitsHost(context, work),
-  )
+  context.vms.pendingWork.released().filter((work) => !awaitsHost(context, work))
 
 /**
  * Whether a record of unfinished work waits for the end of a guest, or for the write of a VM's grant (its permission to
@@ -61,8 +57,7 @@ function* settle(context: Context, { kind, name, origin }: Proposal): Routine {
   const { site } = context.agreement
   const findVm = (): SiteVm | undefined => Object.values(site.state.vms).find((vm) => vm.name === name)
   if (findVm()?.origin?.id !== origin) {
-    if (site.level < OWNED_FACTS) yield* flushSiteLog(context)
-    else yield* proposeSite(context, { kind: 'origin-withdraw', id: origin })
+    yield* proposeSite(context, { kind: 'origin-withdraw', id: origin })
     yield* catchUp(context, 'site')
   }
   const vm = findVm()

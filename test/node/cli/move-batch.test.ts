@@ -1,4 +1,4 @@
-/** Moves of one command overlap where that slows down none of them. An older peer keeps no plan, so the command runs the rule here. */
+/** Moves of one command overlap where that slows down none of them. The peer keeps no plan, so the command runs the rule here. */
 import test, { type ExecutionContext } from 'ava'
 import type { PlanStepView } from '../../../node/rpc/views.ts'
 import { ok } from '../../../protocols/outcome.ts'

@@ -537,10 +537,7 @@ export class Inbound {
   *#fetchVariables({ vm, spec }: Offer): Routine {
     const { firmware, tpm } = specOf({ spec })
     if (firmware !== 'uefi' && tpm !== true) return
-    const answer = yield* attempt(ask(this.#deps, this.#source, 'vm.variables', { name: vm }))
-    // A source of an older release does not know the request. The guest then gets new UEFI variables.
-    if (!answer.ok && answer.failure.code === 'UNSUPPORTED') return
-    const { variables } = must(answer)
+    const { variables } = yield* ask(this.#deps, this.#source, 'vm.variables', { name: vm })
     if (variables !== '') this.#variables = Buffer.from(variables, 'base64')
   }
 }

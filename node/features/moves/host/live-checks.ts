@@ -1,9 +1,6 @@
 /**
  * Checks whether a guest can move to a host while it runs. Its memory fits only a machine like its present one, and its
  * programs keep using every CPU feature that they have detected.
- *
- * Older releases compare only the accelerator and the QEMU version. If either host runs such a release, a guest moves
- * live only if its CPU is the same on every host.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Source } from '../../../../migration/move/source.ts'
@@ -21,10 +18,7 @@ type Check = (guest: Engine, host: Platform, model: string | undefined) => strin
 const EMULATOR_SINCE = 9
 /** The machine type of all guests on Godwit releases that do not report a machine type. */
 const EARLIER_MACHINE = 'pc-q35-7.2'
-/**
- * The suffix that is appended to the accelerator's name. An older release reads the result as a different accelerator,
- * and therefore accepts only a cold move.
- */
+/** The suffix that a source of release 0.3.0 may append to the accelerator's name. */
 const CHECKED = ' + CPU checks'
 /**
  * The CPU features that every host is assumed to have. Every QEMU gives them to a guest that can have several cores,
@@ -89,25 +83,6 @@ export function whyNotResumed(guest: Engine, host: Platform | undefined): string
 }
 
 /**
- * Returns why a guest cannot move live to a host of an older release, or `undefined` if that host's own checks are
- * enough.
- */
-export const whyColdAtOlder = (guest: Engine): string | undefined =>
-  needsChecks(guest)
-    ? 'the destination does not compare CPUs: upgrade godwit there, which leaves its guests running'
-    : undefined
-
-/**
- * Returns the guest's engine (its QEMU version, accelerator and CPU) in the form that a source can safely send to a
- * destination of any release.
- */
-export const announced = (guest: Engine | undefined): Engine | undefined =>
-  guest !== undefined && needsChecks(guest) ? { ...guest, driver: `${guest.driver}${CHECKED}` } : guest
-
-const needsChecks = ({ cpu, driver }: Engine): boolean =>
-  cpu !== undefined && dependsOnHost(driver, cpu.model)
-
-/**
  * Returns whether a guest's CPU can differ between hosts. The emulated base model cannot, because every version of the
  * emulator has all its features.
  */
@@ -124,7 +99,7 @@ export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Eng
   // The earlier description of the guest's QEMU and CPU is kept while the guest is briefly off, because the guest
   // usually returns with the same CPU.
   if (now !== undefined && now.cpu === undefined && before !== undefined) return
-  source.engine = announced(now)
+  source.engine = now
   if (source.answer?.answered === '' && now?.cpu !== undefined && !isDeepStrictEqual(now.cpu, before))
     source.answer = {
       ...source.answer,

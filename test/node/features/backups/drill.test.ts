@@ -32,10 +32,3 @@ test('the log refuses the VM of a drill that has failed, however late it is prop
   t.is(count(), 1)
   t.is(site.state.tombstones, undefined)
 })
-
-test("beside older peers, a drill's VM is deleted when the leader creates it late", (t) => {
-  const { count, mesh } = lateDrill(t, OWNED_FACTS - 1)
-  mesh.run(500_000)
-  mesh.until('its VM is created', () => count() === 2, 100_000)
-  mesh.until('its VM is deleted', () => count() === 1, 40_000)
-})

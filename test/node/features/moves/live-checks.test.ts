@@ -1,13 +1,8 @@
-/** Whether a guest can move while it runs, and whether it can start at all, between real hosts and with older peers. */
+/** Whether a guest can move while it runs, and whether it can start at all, between real hosts. */
 import test from 'ava'
 import type { MoveForecast } from '../../../../node/rpc/views.ts'
 import { whyNoCpu } from '../../../../node/features/moves/host/cpu-model-checks.ts'
-import {
-  announced,
-  followEngine,
-  whyCold,
-  whyColdAtOlder,
-} from '../../../../node/features/moves/host/live-checks.ts'
+import { followEngine, whyCold } from '../../../../node/features/moves/host/live-checks.ts'
 import { whyNeverLive } from '../../../../node/features/moves/host/running-spec.ts'
 import { withReachableBits } from '../../../../node/drivers/qemu/engine.ts'
 import { CPU_LEVELS, levelsWith } from '../../../../node/vm/cpu-levels.ts'
@@ -39,12 +34,12 @@ for (const [from, cpu, to, why] of MOVES)
   test(`from ${from} to ${to} with ${JSON.stringify(cpu).slice(-20)}: ${why.source}`, (t) => {
     const guest = withReachableBits(guestOn(from, cpu), platformOf(from))
     t.regex(whyCold(guest, platformOf(to)), why)
-    t.regex(whyCold(announced(guest) as Engine, platformOf(to)), why)
+    t.regex(whyCold(guest, platformOf(to)), why)
   })
 
 test('every guest fits a host like its own, and its engine fits a message', (t) => {
   for (const name of RECORDED) {
-    const engine = announced(guestOn(name))
+    const engine = guestOn(name)
     const seed = { kind: 'seed', m: '0'.repeat(26), vm: `harbour1-${'0'.repeat(26)}`, images: [], engine }
     const read = message.decode(message.encode(seed as never)) as { engine: Engine }
     t.is(whyCold(read.engine, platformOf(name)), '', name)
@@ -74,24 +69,24 @@ test('the machine type decides, and the version of the QEMU that runs the guest'
   t.regex(whyCold({ ...guest, driver: 'tcg', version: '7.2.22' }, emulator), /QEMU 7.2.22 loses memory/)
 })
 
-test('with an older peer at either end, only a CPU that is the same everywhere moves while it runs', (t) => {
+test('a guest whose CPU is not known moves while it runs only if that CPU is the same everywhere', (t) => {
   for (const [driver, model, isLive] of [
     ['kvm', 'qemu64', false],
     ['tcg', 'max', false],
     ['tcg', 'qemu64', true],
   ] as const) {
     const host = { ...platformOf('EPYC-7502'), driver }
-    t.regex(whyCold({ driver, version: '10.0.0' }, host, model), isLive ? /^$/ : /upgrade godwit/)
-    const guest = { ...guestOn('EPYC-7502', { model }), driver }
-    t.is(whyColdAtOlder(guest) === undefined, isLive)
-    // An older destination compares the first 16 characters with its own driver.
-    t.is(announced(guest)?.driver.slice(0, 16) === driver, isLive)
+    t.regex(whyCold({ driver, version: '10.0.0' }, host, model), isLive ? /^$/ : /has not said what CPU/)
   }
+})
+
+test('the suffix that a source of 0.3.0 appends to its accelerator is ignored', (t) => {
+  t.is(whyCold({ ...guestOn('EPYC-7502'), driver: 'kvm + CPU checks' }, platformOf('EPYC-7502')), '')
 })
 
 test('what a destination has agreed to is void once the guest has started with another CPU', (t) => {
   const guest = guestOn('Xeon-Gold-6130', LEVEL)
-  const source = { engine: announced(guest), answer: { answered: '', keepsRest: true } }
+  const source = { engine: guest, answer: { answered: '' } }
   for (const same of [guest, { driver: 'kvm', version: '10.0.0' }, { ...guest }]) followEngine(source, same)
   t.is(source.answer.answered, '')
   followEngine(source, guestOn('Xeon-Gold-6130'))
