@@ -182,8 +182,6 @@ export const COMPLETE_IMAGES_MAX = 4_096
 export const MANIFEST_SOURCES_MAX = 4
 /** The most incomplete manifests that are kept for the next attempt. The manifest of a terabyte takes 128 MiB. */
 export const MANIFEST_DRAFTS_KEPT = 8
-/** The largest manifest for a peer of the first release, which receives it as one stream. It covers a disk of 2 TiB. */
-export const MANIFEST_BYTES_MAX = 320 * 1024 * 1024
 /**
  * The most chunks that are listed for a source that lacks the manifest. The list takes 2 MiB, and covers 16 GiB of an
  * image.

@@ -4,8 +4,7 @@
  * MiB.
  *
  *   (unknown) ──ask──▶ asked ──it holds one of the sample──▶ holds
- *       ▲                ├──── none of them, or busy ──────▶ none ──FIND_SOURCES_MS──┐
- *       │                └──── UNSUPPORTED ────────────────▶ unable: gets the list   │
+ *       ▲                └──── none of them, or busy ──────▶ none ──FIND_SOURCES_MS──┐
  *       └────────────────────────────────────────────────────────────────────────────┘
  *
  * Each request has a new sample, first of the chunks that no known source holds. Once few chunks are missing, the
@@ -18,7 +17,7 @@ import type { Tasks } from '../../protocols/tasks.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { askChunks } from './questions.ts'
 
-type Known = { state: 'asked' | 'holds' | 'none' | 'unable'; atMs: number }
+type Known = { state: 'asked' | 'holds' | 'none'; atMs: number }
 
 export type DigestOptions = {
   readonly transport: Pick<Transport, 'request'>
@@ -51,7 +50,7 @@ export class Digest {
     const { clock, sample, tasks, transport, worth } = this.#options
     const nowMs = clock.nowMs()
     const known = this.#known.get(peer)
-    if (known?.state === 'holds' || known?.state === 'unable') return worth(peer)
+    if (known?.state === 'holds') return worth(peer)
     if (known !== undefined && nowMs - known.atMs < FIND_SOURCES_MS) return
     const hashes = sample()
     if (hashes.length === 0) return
@@ -59,9 +58,8 @@ export class Digest {
     this.#known.set(peer, entry)
     askChunks(transport, peer, hashes, AVAILABILITY_MS, (outcome) => {
       if (tasks.isStopped) return
-      if (outcome.ok) entry.state = outcome.value.data.some((byte) => byte !== 0) ? 'holds' : 'none'
-      else entry.state = outcome.failure.code === 'UNSUPPORTED' ? 'unable' : 'none'
-      if (entry.state === 'holds' || entry.state === 'unable') worth(peer)
+      entry.state = outcome.ok && outcome.value.data.some((byte) => byte !== 0) ? 'holds' : 'none'
+      if (entry.state === 'holds') worth(peer)
     })
   }
 }

@@ -14,7 +14,6 @@
  *
  *   nothing arrives for SOURCE_SILENT_MS   it is disconnected; other sources take its chunks, or it does when it is back
  *   only heartbeats for BLOCK_ANSWER_MS    its work hangs: whole chunks
- *   an older source, without heartbeats    whole chunks after SOURCE_SILENT_MS
  *
  * Invariants: a source gets requests only after it announced `blocks`; an unrequested answer is ignored, or ends its
  * channel. Bounds for each source: PRINTS_CHUNKS_MAX chunks fingerprinted and as many planned, two batches in progress,
@@ -82,7 +81,6 @@ type BlockSource = {
   readonly pace: DeltaPace | undefined
   assembledCount: number
   failedCount: number
-  readonly hasHeartbeat: boolean
   readonly isNear: boolean
   /** When the source last sent a part of an answer, or last had no request pending. `heardMs` also counts heartbeats. */
   advancedMs: number
@@ -158,7 +156,7 @@ export class BlockFetch {
    * @param isNear Whether the source is at the same site, where a compression dictionary would cost more time than it
    * saves.
    */
-  join(peer: PeerId, hasHeartbeat: boolean, isNear = false): void {
+  join(peer: PeerId, isNear = false): void {
     if (this.#search === 'nothing' || this.#sources.has(peer)) return
     const rate = new LinkRate()
     const source: BlockSource = {
@@ -183,7 +181,6 @@ export class BlockFetch {
       pace: this.#isMove ? new DeltaPace(rate) : undefined,
       assembledCount: 0,
       failedCount: 0,
-      hasHeartbeat,
       isNear,
       advancedMs: this.#nowMs(),
       heardMs: this.#nowMs(),
@@ -220,8 +217,7 @@ export class BlockFetch {
       source.heardMs = Math.min(nowMs, source.heardMs + lateMs)
       source.advancedMs = Math.min(nowMs, source.advancedMs + lateMs)
       if (!this.#owes(source) || receivingFrom.has(source.peer)) this.#advance(source)
-      else if (nowMs - source.advancedMs > (source.hasHeartbeat ? BLOCK_ANSWER_MS : SOURCE_SILENT_MS))
-        this.#stop(source)
+      else if (nowMs - source.advancedMs > BLOCK_ANSWER_MS) this.#stop(source)
       else if (nowMs - source.heardMs > SOURCE_SILENT_MS) this.#callbacks.silent(source.peer)
     }
   }

@@ -35,13 +35,6 @@ export type ManifestEvent =
   /** A part of one group of the manifest's chunk hashes has arrived, and more parts follow. */
   | { readonly kind: 'group-part' }
   | { readonly kind: 'group'; readonly group: number; readonly encoded: Uint8Array }
-  /** The next part of a manifest that is sent whole, as one stream. */
-  | {
-      readonly kind: 'manifest-part'
-      readonly total: number
-      readonly at: number
-      readonly data: Uint8Array
-    }
 
 export type SourceEvent =
   | ManifestEvent
@@ -85,8 +78,6 @@ export class Conversation {
    */
   #listedIndexes: readonly number[] | undefined
   #listPlaces: Map<number, number> | undefined
-  /** The bytes received so far of a manifest that is sent as one stream. */
-  #manifestBytes = 0
   #group: { group: number; total: number; bytes: number; parts: Uint8Array[] } | undefined
   #piece: { index: number; total: number; bytes: number; parts: Uint8Array[] } | undefined
 
@@ -207,13 +198,6 @@ export class Conversation {
         return message
       case 'group':
         return this.#groupPart(message)
-      case 'manifest':
-        if (message.at !== this.#manifestBytes || message.at + message.data.length > message.total)
-          return this.#refuse('a manifest out of order')
-        this.#manifestBytes += message.data.length
-        // If the manifest is requested again, its stream starts at offset 0.
-        if (this.#manifestBytes === message.total) this.#manifestBytes = 0
-        return { kind: 'manifest-part', total: message.total, at: message.at, data: message.data }
       case 'have': {
         const { total, from, count, gains = false } = message
         if (from + count > total) return this.#refuse('a section past its end')

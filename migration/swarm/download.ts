@@ -128,7 +128,6 @@ export class Download {
       askManifest: (channel, terms) => this.#hello(channel, terms),
       found: this.#guard((manifest) => this.#prepare(manifest)),
       bad: (channel, why) => this.#ban(channel, why),
-      redundant: (channel) => this.#lose(channel),
       failed: (failure) => this.#finish(failed(failure)),
     })
     this.#discovery = new SourceDiscovery(image, ports, {
@@ -419,7 +418,6 @@ export class Download {
       case 'slices':
       case 'group':
       case 'group-part':
-      case 'manifest-part':
         if (this.#phase === 'finding') this.#manifestSearch.receive(channel, event, this.#ports.clock.nowMs())
         return
       case 'unknown':
@@ -438,7 +436,7 @@ export class Download {
       case 'have-more':
         return this.#receiveAvailability(channel, event)
       case 'blocks':
-        if (event.message.kind === 'blocks') channel.sendsBlocks = event.message
+        if (event.message.kind === 'blocks') channel.sendsBlocks = true
         return this.#blocks?.receive(peer, event.message)
       case 'lack':
         return this.#step({ ...event, peer })
@@ -476,8 +474,7 @@ export class Download {
     this.#step({ kind: 'source', peer, isSameSite, rttMs, isMetered: this.#ports.isMetered?.(peer) === true })
     // Inside a site the CPU is slower than the link, so chunks are sent as they are stored. A later recovery point is
     // the exception, because it differs in only a few blocks of each chunk.
-    if (sendsBlocks && (!isSameSite || this.#earlier() !== undefined))
-      this.#blocks?.join(peer, sendsBlocks.heartbeat === true, isSameSite)
+    if (sendsBlocks && (!isSameSite || this.#earlier() !== undefined)) this.#blocks?.join(peer, isSameSite)
   }
 
   #lose(channel: SourceChannel): void {

@@ -2,8 +2,7 @@
  * Fetches the manifest of an image from the sources that hold it.
  *
  *   asking one source ─tree─▶ receiving groups from several ─every group is here─▶ done
- *          ├─ this peer holds an earlier image of the disk: only the differences come (manifest-changes.ts) ─▶ done
- *          └─ a source of the first version sends the whole manifest as one stream ─▶ done
+ *          └─ this peer holds an earlier image of the disk: only the differences come (manifest-changes.ts) ─▶ done
  *
  * One source is asked first, another when that one is silent for MANIFEST_MS. The tree is verified by the image's name,
  * and each group by the tree. Groups of an earlier attempt are on disk; only the others are requested, from at most
@@ -14,7 +13,7 @@
  * after a restart; a source that sends data of another image is reported as `bad`.
  */
 import { failureOf, type Failure } from '../../protocols/errors.ts'
-import type { ImageId, PeerId } from '../../protocols/ids.ts'
+import type { ImageId } from '../../protocols/ids.ts'
 import { MANIFEST_GROUPS_AHEAD, MANIFEST_SOURCES_MAX, NO_SOURCE_MS } from '../../protocols/limits.ts'
 import type { Hello } from '../../protocols/swarm/messages.ts'
 import { isSameSize } from '../../storage/images/changes.ts'
@@ -32,7 +31,6 @@ import {
 import type { ManifestEvent } from './conversation.ts'
 import type { SourceChannel, SourceChannels } from './source-channels.ts'
 import { ManifestChanges } from './manifest-changes.ts'
-import { ManifestStream } from './manifest-stream.ts'
 
 /** If no source has sent manifest data for this long, another source is asked as well. */
 const MANIFEST_MS = 1_000
@@ -47,8 +45,6 @@ type Callbacks = {
   askManifest(channel: SourceChannel, terms: Pick<Hello, 'group' | 'changes'>): void
   found(manifest: Manifest): void
   bad(channel: SourceChannel, why: string): void
-  /** Called for a source that sends the whole manifest although other sources send just the missing groups. */
-  redundant(channel: SourceChannel): void
   failed(failure: Failure): void
 }
 
@@ -58,7 +54,6 @@ type Fetch = {
   /** Whether the source can send individual groups of the manifest. */
   sendsGroups: boolean
   readonly requested: Set<number>
-  stream: ManifestStream | undefined
   changes?: ManifestChanges
 }
 
@@ -78,8 +73,6 @@ export class ManifestSearch {
   readonly #missing = new Set<number>()
   /** The groups of chunk hashes that arrived before the manifest's draft on disk was open, at most one from each source. */
   #early: { channel: SourceChannel; group: number; encoded: Uint8Array }[] = []
-  /** The sources of the first release, which can only send a manifest whole. */
-  readonly #firstVersion = new Set<PeerId>()
   /** Whether every group of the manifest has arrived. */
   #isComplete = false
   #ended = false
@@ -120,8 +113,7 @@ export class ManifestSearch {
   connected(channel: SourceChannel, nowMs: number): void {
     if (this.#ended) return
     const asked = this.#channels.open().filter(({ isAskedForManifest }) => isAskedForManifest)
-    if (asked.length === 0 || (this.#hasWork(asked.length, nowMs) && !this.#sendsAll(channel)))
-      this.#ask(channel, nowMs)
+    if (asked.length === 0 || this.#hasWork(asked.length, nowMs)) this.#ask(channel, nowMs)
   }
 
   /**
@@ -132,12 +124,7 @@ export class ManifestSearch {
     if (this.#ended) return true
     const open = this.#channels.open()
     const asked = open.filter(({ isAskedForManifest }) => isAskedForManifest)
-    const idle = open.find(
-      (channel) =>
-        !channel.isAskedForManifest &&
-        !channel.lacksManifest &&
-        (asked.length === 0 || !this.#sendsAll(channel)),
-    )
+    const idle = open.find((channel) => !channel.isAskedForManifest && !channel.lacksManifest)
     const silentMs = nowMs - Math.max(this.#lastDataMs, this.#lastRequestMs)
     const isNeeded = asked.length === 0 || silentMs > MANIFEST_MS || this.#hasWork(asked.length, nowMs)
     if (idle !== undefined && isNeeded) this.#ask(idle, nowMs)
@@ -165,24 +152,10 @@ export class ManifestSearch {
       case 'slices':
         if (fetch.changes === undefined) return this.#callbacks.bad(channel, 'changes of a manifest, unasked')
         return fetch.changes.receive(event)
-      case 'manifest-part':
-        this.#firstVersion.add(channel.peer)
-        if (
-          this.#tree !== undefined &&
-          this.#channels.open().some((other) => other !== channel && other.isAskedForManifest)
-        )
-          return this.#callbacks.redundant(channel)
-        fetch.stream ??= new ManifestStream(this.#image, this.#manifests, {
-          found: (manifest) => this.#end(manifest),
-          failed: (failure) => this.#fail(failure),
-          bad: (why) => this.#callbacks.bad(channel, why),
-        })
-        return fetch.stream.push(event.data, event.at + event.data.length === event.total)
     }
   }
 
   lost(channel: SourceChannel): void {
-    this.#fetches.get(channel)?.stream?.stop()
     this.#fetches.get(channel)?.changes?.stop()
     this.#fetches.delete(channel)
     this.#early = this.#early.filter((early) => early.channel !== channel)
@@ -190,10 +163,7 @@ export class ManifestSearch {
 
   stop(): void {
     this.#ended = true
-    for (const { stream, changes } of this.#fetches.values()) {
-      stream?.stop()
-      changes?.stop()
-    }
+    for (const { changes } of this.#fetches.values()) changes?.stop()
     this.#fetches.clear()
     this.#early = []
     this.#draft?.drop()
@@ -243,11 +213,6 @@ export class ManifestSearch {
     return nowMs - lastDataMs <= (isQuiet ? MANIFEST_MS : MANIFEST_TURN_MS)
   }
 
-  /** Returns whether the source would send the whole manifest although only some groups are missing. */
-  #sendsAll({ peer }: SourceChannel): boolean {
-    return this.#tree !== undefined && this.#firstVersion.has(peer)
-  }
-
   #hasWork(asked: number, nowMs: number): boolean {
     return asked < MANIFEST_SOURCES_MAX && this.#nextGroup(nowMs) !== undefined
   }
@@ -255,10 +220,7 @@ export class ManifestSearch {
   #fetchOf(channel: SourceChannel, nowMs: number): Fetch {
     let fetch = this.#fetches.get(channel)
     if (fetch === undefined)
-      this.#fetches.set(
-        channel,
-        (fetch = { lastDataMs: nowMs, sendsGroups: false, requested: new Set(), stream: undefined }),
-      )
+      this.#fetches.set(channel, (fetch = { lastDataMs: nowMs, sendsGroups: false, requested: new Set() }))
     return fetch
   }
 

@@ -119,8 +119,8 @@ export class Server {
     channel.onClose(() => this.#close(session))
     channel.onFrame((frame) => {
       if (session.closed) return
-      // Enforces the traffic budget. Downloaders stop by themselves when it is used up, unless they run an older
-      // release or have not yet seen that in the mesh's log.
+      // Enforces the traffic budget. Downloaders stop by themselves when it is used up, unless they have not
+      // yet seen that in the mesh's log.
       if (this.#ports.mayServe?.(channel.peer) === false) {
         channel.close()
         return this.#close(session)

@@ -3,7 +3,6 @@ import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import {
   CHUNK_BYTES,
   HAVE_SECTION_CHUNKS,
-  MANIFEST_BYTES_MAX,
   MANIFEST_CHANGES_AHEAD,
   MANIFEST_GROUPS_AHEAD,
   SERVE_AHEAD_BYTES_MAX,
@@ -20,7 +19,7 @@ import {
   readableChunkAt,
 } from '../../storage/images/manifest.ts'
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
-import { encodeGroup, encodeManifest, formBytes } from '../../storage/images/manifest-form.ts'
+import { encodeGroup } from '../../storage/images/manifest-form.ts'
 import { groupCount } from '../../storage/images/merkle.ts'
 import { changeFrames, isChangeOf } from './manifest-changes.ts'
 import { Outbox } from './outbox.ts'
@@ -94,10 +93,10 @@ export class Session {
 
   /**
    * Handles a `hello`. Returns false if the channel is already about another image. A requested manifest is sent in
-   * groups, starting with `hello.group`, or as one stream if no group is named.
+   * groups, starting with `hello.group`.
    */
   hello(hello: Hello): boolean {
-    const { image, manifest: manifestWanted, gains = false, group } = hello
+    const { image, manifest: manifestWanted, gains = false } = hello
     if (this.image !== undefined && this.image !== image) return false
     this.image = image
     this.#reportsGains = gains
@@ -108,9 +107,7 @@ export class Session {
     else
       this.#ports.manifests.get(image, (outcome) => {
         if (this.closed) return
-        const isLong =
-          outcome.ok && group === undefined && formBytes(outcome.value.hashes.runs) > MANIFEST_BYTES_MAX
-        if (!outcome.ok || (manifestWanted && isLong)) {
+        if (!outcome.ok) {
           this.#manifestWanted = false
           return this.outbox.send(encode({ kind: 'unknown' }))
         }
@@ -232,9 +229,8 @@ export class Session {
     while (this.#gains.length > 0) yield this.#gains.splice(0, max)
   }
 
-  #sendManifest(manifest: Manifest, { group, changes }: Hello): void {
+  #sendManifest(manifest: Manifest, { group = 0, changes }: Hello): void {
     if (!this.#manifestWanted) return
-    if (group === undefined) return this.outbox.stream(this.#manifestFrames(manifest))
     this.#manifestWanted = false
     const { bytes, chunkBytes, hashes } = manifest
     this.outbox.send(
@@ -243,15 +239,6 @@ export class Session {
     // A request for a group of hashes beyond the manifest's end is ignored, because a downloader that knows only the
     // image's name cannot know how many groups there are.
     if (changes !== true && group < groupCount(manifest)) this.groups([group])
-  }
-
-  *#manifestFrames(manifest: Manifest): Generator<Uint8Array> {
-    const total = formBytes(manifest.hashes.runs)
-    yield* this.#untilDamaged(function* () {
-      for (const { at, data } of gather(encodeManifest(manifest), SWARM_PART_BYTES))
-        yield encode({ kind: 'manifest', total, at, data })
-    })
-    this.#manifestWanted = false
   }
 
   *#groupFrames(manifest: Manifest, group: number): Generator<Uint8Array> {

@@ -50,7 +50,7 @@ export type SourceChannel = {
   /** Whether the source super-seeds, and so must be told which chunks this peer gains. */
   superSeeds: boolean
   /** The source's announcement that it can send blocks, or undefined if it has made none. */
-  sendsBlocks: { readonly heartbeat?: boolean | undefined } | undefined
+  sendsBlocks: boolean
 }
 
 /** Returns whether the channel occupies one of the SOURCES_MAX connection slots. */
@@ -105,7 +105,7 @@ export class SourceChannels {
       hasList: false,
       isSource: false,
       superSeeds: false,
-      sendsBlocks: undefined,
+      sendsBlocks: false,
     })
   }
 
@@ -197,7 +197,7 @@ export class SourceChannels {
     channel.hasList = false
     channel.isSource = false
     channel.superSeeds = false
-    channel.sendsBlocks = undefined
+    channel.sendsBlocks = false
     channel.helloMs = 0
     this.#retryLater(channel)
   }

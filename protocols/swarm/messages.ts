@@ -18,8 +18,7 @@
  *
  * A manifest is sent in groups of hashes. The image id proves the tree, and the tree proves each group. So groups may
  * arrive in any order and from several sources, and are not requested again after an interruption. `hello` names the
- * first group. Downloaders of the first version name none, and get the manifest as one stream: manifest {total, at,
- * data}; sources of that version always send this stream.
+ * first group.
  *
  * A downloader that holds an earlier image of the disk sets `changes`. A source that supports this answers with the
  * tree alone, and sends no map. The two find the hashes that differ (leaves-of, leaves, slices-of, slices:
@@ -47,7 +46,6 @@ import {
   IMAGE_CHUNKS_MAX,
   INDEXES_MAX,
   LISTED_CHUNKS_MAX,
-  MANIFEST_BYTES_MAX,
   MANIFEST_GROUP_BYTES_MAX,
   MANIFEST_GROUPS_AHEAD,
   MANIFEST_GROUP_CHUNKS,
@@ -103,12 +101,6 @@ const shape = tagged({
   }),
   /** Source → downloader: the source does not have the manifest, so the downloader should send a `list` of chunks. */
   unknown: record({}),
-  /** Source → downloader of the first version: bytes [at, at + data) of the manifest as a stream, in order. */
-  manifest: record({
-    total: integer(1, MANIFEST_BYTES_MAX),
-    at: integer(0, MANIFEST_BYTES_MAX),
-    data: bytes(SWARM_PART_BYTES, 1),
-  }),
   /**
    * Source → downloader: the size of the image, and the top hashes of its manifest (storage/images/merkle.ts). With
    * `changes`, no group follows until one is requested.

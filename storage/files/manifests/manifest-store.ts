@@ -1,12 +1,11 @@
 /**
  * Stores manifests in files named by their images. Each page is verified against that name when it is read
- * (manifest-file.ts). Files of version 1 (manifest-form.ts) are read as well: small ones into memory, larger ones are
- * rewritten. A manifest that is derived from another has version 3, and shares its pages (shared-manifests.ts).
+ * (manifest-file.ts). A manifest that is derived from another has version 3, and shares its pages (shared-manifests.ts).
  *
  * Invariants: the pages of a manifest are synced before its file gets its name, and are freed only after the deletion of that file
  * is synced. The file of one image is replaced or deleted by one call at a time.
  */
-import { type FileHandle, open, readdir, rename, stat, unlink } from 'node:fs/promises'
+import { open, readdir, rename, stat, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
@@ -17,7 +16,6 @@ import { answer } from '../../images/answer-promise.ts'
 import { isSameSize } from '../../images/changes.ts'
 import type { ManifestDraft, ManifestStore, IncompleteManifest } from '../../images/chunk-store.ts'
 import {
-  buildManifest,
   groupOf,
   invalidImage,
   type Manifest,
@@ -27,9 +25,7 @@ import {
   type Seen,
   unseenPartsOf,
 } from '../../images/manifest.ts'
-import { decodeHead, HEAD_BYTES, RunsDecoder } from '../../images/manifest-form.ts'
 import {
-  chunkCount,
   type DiskSize,
   GROUP_CHUNKS,
   groupChunks,
@@ -40,7 +36,7 @@ import {
 } from '../../images/merkle.ts'
 import { exists, fileFailure, namesIn, PARTIAL, syncFolder, writeWhole } from '../system/durable.ts'
 import { type DraftFile, openDraft } from './manifest-draft.ts'
-import { FileHashes, filePages, type ManifestHead, readAt, readHead } from './manifest-file.ts'
+import { FileHashes, filePages, type ManifestHead, readHead } from './manifest-file.ts'
 import { PageCache } from './page-cache.ts'
 import { PartFile } from './part-file.ts'
 import { SharedDraft } from './shared-draft.ts'
@@ -61,10 +57,6 @@ const PARTS = 'parts'
 const FILE = /^([0-9a-f]{64})\.manifest$/
 /** The most manifests that are kept open. Each takes 2 KiB of memory per terabyte of its disk. */
 const OPENED_MAX = 64
-/** A manifest of version 1 is read into memory if its hashes take at most this many bytes, which covers 8 GiB of chunks. */
-const SMALL_BYTES = 1024 * 1024
-/** The size of one read from a manifest file of version 1. */
-const READ_BYTES = 256 * 1024
 /** The number of manifest parts that are read before yielding to the event loop, which takes about a millisecond. */
 const WALK_PARTS = 64
 
@@ -392,7 +384,6 @@ class FileManifestStore implements ManifestStore {
     try {
       const head = await readHead(file)
       if ('image' in head && head.image === image) return this.#open(head)
-      if ('version' in head && head.version === 1) return await this.#readVersion1(image, file)
       if ('version' in head && head.version === 3) throw this.#corrupt(image, 'the disk has changed it')
       const version = 'version' in head ? `its version is ${head.version}` : undefined
       throw this.#corrupt(image, 'why' in head ? head.why : (version ?? 'it is not what its name says'))
@@ -430,35 +421,6 @@ class FileManifestStore implements ManifestStore {
       this.#opened.delete(oldest)
     }
     return manifest
-  }
-
-  /** Reads a manifest file of format version 1. */
-  async #readVersion1(image: ImageId, file: FileHandle): Promise<Manifest> {
-    try {
-      const size = decodeHead(await readAt(file, HEAD_BYTES, 0))
-      const bytes = chunkCount(size) * HASH_BYTES
-      if (bytes > SMALL_BYTES) return await this.#rewrite(image, size, file)
-      const hashes = Buffer.alloc(bytes)
-      await readRuns(file, size, (index, some) => some.copy(hashes, index * HASH_BYTES))
-      const manifest = buildManifest(size.bytes, size.chunkBytes, hashes)
-      if (manifest.image !== image) throw invalidImage(image, 'its Merkle root is another')
-      return manifest
-    } catch (error) {
-      if (failureOf(error).code === 'IMAGE_INVALID')
-        throw this.#corrupt(image, 'it is not what its name says')
-      throw error
-    }
-  }
-
-  async #rewrite(image: ImageId, size: DiskSize, file: FileHandle): Promise<Manifest> {
-    const draft = await this.#newDraft(size)
-    try {
-      await readRuns(file, size, (index, some) => draft.set(index, some))
-    } catch (error) {
-      await draft.remove()
-      throw error
-    }
-    return this.#finish(draft, image)
   }
 
   #corrupt(image: ImageId, why: string): GodwitError {
@@ -508,18 +470,4 @@ async function removeOldDrafts(folder: string): Promise<void> {
   }
   const oldest = drafts.sort((one, other) => other.mtimeMs - one.mtimeMs)
   for (const { path } of oldest.slice(MANIFEST_DRAFTS_KEPT)) await unlink(path)
-}
-
-async function readRuns(
-  file: FileHandle,
-  size: DiskSize,
-  take: (index: number, hashes: Buffer) => void,
-): Promise<void> {
-  const decoder = new RunsDecoder(chunkCount(size), take)
-  for (let at = HEAD_BYTES; ; at += READ_BYTES) {
-    const piece = await readAt(file, READ_BYTES, at)
-    decoder.push(piece)
-    if (piece.length < READ_BYTES) break
-  }
-  decoder.end()
 }

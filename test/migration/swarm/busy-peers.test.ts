@@ -61,11 +61,6 @@ const LOADS: [what: string, target: Image, ends: (stage: Stage) => Ends][] = [
   ],
   ['the source has its list after 9 s', rebuilt, () => ({ source: { unlisted: [rebuilt], listsMs: 9_000 } })],
   ['the downloader has its list after 9 s', rebuilt, () => ({ peer: { unlisted: [base], listsMs: 9_000 } })],
-  [
-    'an older source works for 8 s',
-    rebuilt,
-    (on) => ({ source: { isOlder: true, wrapWork: slow(on, 'encodeDelta', 8_000) } }),
-  ],
 ]
 for (const [what, target, ends] of LOADS)
   longUnless(what === LOADS[0]?.[0])(`a download costs the same when ${what}`, (t) => {
@@ -109,20 +104,13 @@ test('a download for a guest that is off does not wait for lists', (t) => {
   t.is(reportOf(t, fetched).matchedBytes, 16 * 3 * BLOCK)
 })
 
-const WHOLE: [who: string, isOlder: boolean, afterMs: number][] = [
-  ['a source whose work hangs', false, BLOCK_ANSWER_MS],
-  ['an older source that is silent', true, SOURCE_SILENT_MS],
-]
-for (const [who, isOlder, afterMs] of WHOLE)
-  test(`${who} sends whole chunks`, (t) => {
-    const hanging = (on: Stage): Ends => ({
-      source: { isOlder, wrapWork: slow(on, 'encodeDelta', MINUTES_10) },
-    })
-    const { stage, fetched, peer } = start(written, hanging)
-    stage.world.run(afterMs + 3_000)
-    t.is(reportOf(t, fetched).matchedBytes, 0)
-    t.true(holds(peer, written))
-  })
+test('a source whose work hangs sends whole chunks', (t) => {
+  const hanging = (on: Stage): Ends => ({ source: { wrapWork: slow(on, 'encodeDelta', MINUTES_10) } })
+  const { stage, fetched, peer } = start(written, hanging)
+  stage.world.run(BLOCK_ANSWER_MS + 3_000)
+  t.is(reportOf(t, fetched).matchedBytes, 0)
+  t.true(holds(peer, written))
+})
 
 const working = (on: Stage): Ends => ({ source: { wrapWork: slow(on, 'encodeDelta', 30_000) } })
 

@@ -1,16 +1,15 @@
 /**
- * How a large manifest comes: by groups, from several sources, and not again after a cut; to and from older peers too.
+ * How a large manifest comes: by groups, from several sources, and not again after a cut.
  */
 import { hash } from 'node:crypto'
 import test, { type ExecutionContext } from 'ava'
 import type { Report } from '../../../migration/swarm/progress.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { CHUNK_BYTES_MIN, MANIFEST_GROUP_CHUNKS, SWARM_PART_BYTES } from '../../../protocols/limits.ts'
+import { CHUNK_BYTES_MIN, MANIFEST_GROUP_CHUNKS } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import { decode, encode, type Message, parts, PROTOCOL } from '../../../protocols/swarm/messages.ts'
+import { decode, encode, type Message, PROTOCOL } from '../../../protocols/swarm/messages.ts'
 import type { Channel } from '../../../protocols/transport.ts'
 import { buildManifest, HASH_BYTES, verifyManifest } from '../../../storage/images/manifest.ts'
-import { encodeManifest } from '../../../storage/images/manifest-form.ts'
 import { type Fetched, type Image, type Peer, range, Stage } from './support.ts'
 import { long, longUnless } from '../../tier.ts'
 
@@ -125,43 +124,6 @@ long('requests the groups of a lost source from another', (t) => {
   stage.world.run(60_000)
   got(t, fetched)
   t.deepEqual(came.toSorted(ascending), range(0, GROUPS))
-})
-
-test('a source of the first version sends the manifest as one stream', (t) => {
-  const stage = new Stage(5, { uplinkMbit: 100 })
-  const form = Buffer.concat([...encodeManifest(image.manifest)])
-  const old = stranger(stage, (channel, said) => {
-    if (said.kind !== 'hello') return
-    for (const { at, data } of parts(form, SWARM_PART_BYTES))
-      channel.send(encode({ kind: 'manifest', total: form.length, at, data }))
-  })
-  const peer = stage.peer('a', 'here')
-  acquaint(stage, 'a', old.id)
-  const fetched = pull(stage, peer, [old])
-  stage.world.run(60_000)
-  got(t, fetched)
-})
-
-test('sends the manifest as one stream to a downloader of the first version', (t) => {
-  const stage = new Stage(6)
-  const source = stage.peer('a', 'there', [MANIFEST])
-  const old = stranger(stage, () => {})
-  acquaint(stage, 'a', old.id)
-  const came: Uint8Array[] = []
-  const kinds = new Set<string>()
-  stage.network.peer(old.id)?.transport.open(source.id, PROTOCOL, (outcome) => {
-    if (!outcome.ok) return t.fail(outcome.failure.code)
-    outcome.value.onFrame((frame) => {
-      const said = decode(frame)
-      kinds.add(said.kind)
-      if (said.kind === 'manifest') came.push(said.data)
-    })
-    const { image: wanted } = image.manifest
-    outcome.value.send(encode({ kind: 'hello', image: wanted, manifest: true, gains: true }))
-  })
-  stage.world.run(60_000)
-  t.true(Buffer.concat(came).equals(Buffer.concat([...encodeManifest(image.manifest)])))
-  t.deepEqual([...kinds].toSorted(), ['have', 'manifest'])
 })
 
 const { bytes, chunkBytes, hashes } = image.manifest

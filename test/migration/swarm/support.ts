@@ -7,8 +7,6 @@ import { openSwarm, type Swarm } from '../../../migration/swarm/swarm.ts'
 import type { Blocks } from '../../../migration/block-dedup/bases.ts'
 import type { ChunkId, PeerId } from '../../../protocols/ids.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
-import { encode } from '../../../protocols/swarm/messages.ts'
-import type { Transport } from '../../../protocols/transport.ts'
 import { SimBlockLists, SimBlockWork } from '../../../simulator/blocks.ts'
 import { SimChunkStore, SimManifestStore } from '../../../simulator/chunk-store.ts'
 import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network.ts'
@@ -135,8 +133,6 @@ export type Speaks = {
   readonly points?: readonly Image[]
   /** The lists of `unlisted` are made in this time, once a download waits for them. */
   readonly listsMs?: number
-  /** As a source it sends no heartbeats. */
-  readonly isOlder?: boolean
   readonly wrapWork?: ((work: BlockWork) => BlockWork) | undefined
   readonly wrapLists?: (lists: BlockLists) => BlockLists
 }
@@ -178,7 +174,6 @@ export class Stage {
       wrap,
       neighbours,
       this.#blocks(availability, speaks),
-      speaks.isOlder,
     )
   }
 
@@ -259,7 +254,6 @@ export class Stage {
     wrap: (store: ChunkStore) => ChunkStore,
     neighbours: () => PeerId[],
     blocks: Blocks | undefined,
-    isOlder = false,
   ): Peer {
     const sim = this.network.join(id, site)
     const served = { reads: 0, mostAtOnce: 0 }
@@ -285,7 +279,6 @@ export class Stage {
       },
     }
     const { transport, directory, life } = sim
-    if (isOlder) withoutHeartbeats(transport)
     const bases = this.bases.get(id)
     const dice = this.world.random(`swarm ${id}`)
     const swarm = openSwarm({
@@ -306,23 +299,6 @@ export class Stage {
     for (const { sim } of this.#peers.values()) if (sim.life.alive) sim.transport.allow(everyone)
     return peer
   }
-}
-
-/** Its channels announce `blocks` once, and without a heartbeat. */
-function withoutHeartbeats(transport: Transport): void {
-  const heartbeat = Buffer.from(encode({ kind: 'blocks', heartbeat: true }))
-  const serve = transport.serve.bind(transport)
-  transport.serve = (protocol, handlers) =>
-    serve(protocol, {
-      ...handlers,
-      channel(peer, channel) {
-        const send = channel.send.bind(channel)
-        let count = 0
-        channel.send = (head, payload) =>
-          heartbeat.equals(head) ? count++ > 0 || send(encode({ kind: 'blocks' })) : send(head, payload)
-        handlers.channel?.(peer, channel)
-      },
-    })
 }
 
 /** The report of a download that must have gone well. */

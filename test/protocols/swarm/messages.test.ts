@@ -20,7 +20,6 @@ const FRAMES: (Message | Piece)[] = [
   { kind: 'group', group: 63, total: 70, at: 64, data: Uint8Array.of(1, 2, 3) },
   { kind: 'leaves-of', group: 63 },
   { kind: 'slices', group: 63, slices: [8_191], data: new Uint8Array(32).fill(3), last: true },
-  { kind: 'manifest', total: 70, at: 64, data: Uint8Array.of(1, 2, 3) },
   { kind: 'list', total: 64, at: 0, data: new Uint8Array(32).fill(7) },
   { kind: 'have', total: 4096, from: 0, count: 4096, form: 'runs', data: Uint8Array.of(0, 0x80, 0x20) },
   { kind: 'have-more', indexes: [0, 300, 70_000] },

@@ -19,7 +19,6 @@ import {
   partsOf,
   verifyManifest,
 } from '../../../storage/images/manifest.ts'
-import { encodeManifest, formBytes } from '../../../storage/images/manifest-form.ts'
 import { GROUP_CHUNKS } from '../../../storage/images/merkle.ts'
 import { fc, testProp } from '../../properties.ts'
 import { folderOf } from '../folder.ts'
@@ -85,9 +84,8 @@ testProp(
       t.deepEqual(idsOf(read), idsOf(manifest))
       t.is(verifyManifest(read), undefined)
       t.is(dataBytesOf(read), dataBytesOf(manifest))
-      const form = Buffer.concat([...encodeManifest(read)])
-      t.deepEqual(form, Buffer.concat([...encodeManifest(manifest)]))
-      t.is(formBytes(read.hashes.runs), form.length)
+      t.is(read.hashes.runs.runs, manifest.hashes.runs.runs)
+      t.is(read.hashes.runs.content, manifest.hashes.runs.content)
     }
     t.deepEqual(await readdir(folder), [`${manifest.image}.manifest`])
   },
@@ -249,28 +247,6 @@ test('reads a manifest much larger than the cache at random', async (t) => {
   for (const part of partsOf(read)) bytes += part.length
   t.is(bytes, all.length)
 })
-
-for (const [what, chunks] of [
-  ['small', 600],
-  ['large', 40_000],
-] as const)
-  test(`reads a ${what} file of version 1, and refuses a damaged one`, async (t) => {
-    const folder = await folderOf(t)
-    const manifest = buildManifest(
-      chunks * CHUNK,
-      CHUNK,
-      hashesOf(chunks, (index) => index % 9 === 0),
-    )
-    const path = join(folder, `${manifest.image}.manifest`)
-    const form = Buffer.concat([...encodeManifest(manifest)])
-    await writeFile(path, form)
-    t.deepEqual(idsOf(await get(await storeIn(folder), manifest)), idsOf(manifest))
-    t.deepEqual(idsOf(await get(await storeIn(folder), manifest)), idsOf(manifest))
-    form[form.length - 40] = (form[form.length - 40] as number) ^ 1
-    await writeFile(path, form)
-    await t.throwsAsync(get(await storeIn(folder), manifest), { message: /changed|name says/ })
-    t.deepEqual(await readdir(folder), [`${manifest.image}.manifest`])
-  })
 
 test('leaves no file of a draft that is dropped or becomes another image', async (t) => {
   const folder = await folderOf(t)

@@ -18,7 +18,6 @@ import {
   type Manifest,
   verifyManifest,
 } from '../../../storage/images/manifest.ts'
-import { formBytes } from '../../../storage/images/manifest-form.ts'
 import { imagesWith, markChunks } from '../../../storage/images/mark.ts'
 import { GROUP_CHUNKS, HASH_BYTES, PART_BYTES } from '../../../storage/images/merkle.ts'
 import { fc, testProp } from '../../properties.ts'
@@ -107,7 +106,8 @@ testProp(
         const made = await finish(draft)
         const expected = buildManifest(chunks * CHUNK, CHUNK, hashes)
         t.is(made.image, expected.image)
-        t.is(formBytes(made.hashes.runs), formBytes(expected.hashes.runs))
+        t.is(made.hashes.runs.runs, expected.hashes.runs.runs)
+        t.is(made.hashes.runs.content, expected.hashes.runs.content)
         held.set(made.image, made)
       }
     }

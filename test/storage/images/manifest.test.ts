@@ -10,15 +10,7 @@ import {
   partsOf,
   verifyManifest,
 } from '../../../storage/images/manifest.ts'
-import {
-  decodeGroup,
-  decodeHead,
-  encodeGroup,
-  encodeManifest,
-  formBytes,
-  HEAD_BYTES,
-  RunsDecoder,
-} from '../../../storage/images/manifest-form.ts'
+import { decodeGroup, encodeGroup } from '../../../storage/images/manifest-form.ts'
 import { groupChunks } from '../../../storage/images/merkle.ts'
 import { fc, testProp } from '../../properties.ts'
 
@@ -36,24 +28,18 @@ const example = buildManifest(
   4 * KIB,
   hashesOf(Array.from({ length: 600 }, (_, i) => i % 7 < 3 && i < 500)),
 )
-/** All of a stream, in pieces of `pieceBytes`. */
-function decodeManifest(bytes: Buffer, pieceBytes = bytes.length): Manifest {
-  const size = decodeHead(bytes)
-  const hashes = Buffer.alloc(chunkCount(size) * 32)
-  const decoder = new RunsDecoder(chunkCount(size), (index, some) => some.copy(hashes, index * 32))
-  for (let at = HEAD_BYTES; at < bytes.length; at += pieceBytes)
-    decoder.push(bytes.subarray(at, at + pieceBytes))
-  decoder.end()
-  return buildManifest(size.bytes, size.chunkBytes, hashes)
-}
 
-const encoded = (manifest: Manifest): Buffer => Buffer.concat([...encodeManifest(manifest)])
-const golden = readFileSync(new URL('../../fixtures/manifests/v1.hex', import.meta.url), 'utf8').trim()
+const decodeExample = (bytes: Buffer): Manifest =>
+  buildManifest(example.bytes, example.chunkBytes, decodeGroup(bytes, chunkCount(example)))
 
-test('the encoding of version 1 is stable', (t) => {
-  t.is(encoded(example).toString('hex'), golden)
-  t.is(formBytes(example.hashes.runs), golden.length / 2)
-  t.deepEqual(decodeManifest(Buffer.from(golden, 'hex')), example)
+/** The runs of the example's only group follow a head of 16 bytes in this file. */
+const golden = readFileSync(new URL('../../fixtures/manifests/v1.hex', import.meta.url), 'utf8')
+  .trim()
+  .slice(32)
+
+test('the encoding of a group is stable', (t) => {
+  t.is(Buffer.concat([...encodeGroup(example, 0).pieces]).toString('hex'), golden)
+  t.deepEqual(decodeExample(Buffer.from(golden, 'hex')), example)
   t.is(example.image, 'faeebb795482a4d5ed924c8cc8c6aebe30380a5d0a29a7277fd67b807ed729b4')
 })
 
@@ -63,11 +49,9 @@ testProp(
     fc.array(fc.boolean(), { minLength: 1, maxLength: 700 }),
     fc.integer({ min: 0, max: 4 * KIB - 1 }),
     fc.integer({ min: 12, max: 22 }),
-    fc.integer({ min: 1, max: 500 }),
   ],
-  (t, content, short, chunkBits, pieceBytes) => {
+  (t, content, short, chunkBits) => {
     const manifest = buildManifest(content.length * 2 ** chunkBits - short, 2 ** chunkBits, hashesOf(content))
-    t.deepEqual(decodeManifest(encoded(manifest), pieceBytes), manifest)
     const group = encodeGroup(manifest, 0)
     const runs = Buffer.concat([...group.pieces])
     t.is(runs.length, group.total)
@@ -90,7 +74,7 @@ testProp(
     const bytes = Buffer.from(golden, 'hex')
     bytes.writeUInt8(bytes.readUInt8(at) ^ flip, at)
     try {
-      t.not(decodeManifest(bytes).image, example.image)
+      t.not(decodeExample(bytes).image, example.image)
     } catch (error) {
       t.like(error, { failure: { code: 'IMAGE_INVALID' } })
     }
@@ -98,25 +82,18 @@ testProp(
   { numRuns: 300 },
 )
 
-const head = golden.slice(0, 32)
 const malformed: [what: string, hex: string][] = [
   ['nothing', ''],
-  ['another magic', `00${golden.slice(2)}`],
-  ['a newer version', `${golden.slice(0, 8)}02${golden.slice(10)}`],
   ['half of it', golden.slice(0, golden.length / 2)],
   ['a byte more', `${golden}00`],
-  ['no runs', head],
-  ['a size of 0', `${head.slice(0, 16)}${'00'.repeat(8)}`],
-  ['a size past the bound', `${head.slice(0, 16)}${'7f'.repeat(8)}`],
-  ['a chunk size past the bound', `${head.slice(0, 10)}ff${head.slice(12)}`],
-  ['an empty run, for ever', `${head}${'00'.repeat(8)}`],
-  ['zeros past its end', `${head}ffffffff00000000`],
-  ['zeros spelt out', `${head}0000000000000258${'00'.repeat(600 * 32)}`],
+  ['an empty run, for ever', '00'.repeat(8)],
+  ['zeros past its end', 'ffffffff00000000'],
+  ['zeros spelt out', `0000000000000258${'00'.repeat(600 * 32)}`],
 ]
 
 for (const [what, hex] of malformed) {
   test(`decode refuses ${what}`, (t) => {
-    const error = t.throws(() => decodeManifest(Buffer.from(hex, 'hex')), { name: 'GodwitError' })
+    const error = t.throws(() => decodeExample(Buffer.from(hex, 'hex')), { name: 'GodwitError' })
     t.like(error, { failure: { code: 'IMAGE_INVALID' } })
   })
 }
