@@ -1,13 +1,13 @@
 /**
- * Encodes a failure for a peer of any version. The first release gets a code and text that it knows. Later versions read `exact`:
- * the original failure, with codes in place of text. If they do not know its code, it becomes NEWER, with the sender's sentence.
+ * Encodes a failure for a peer of another version. `exact` has the failure, with codes in place of text, and the sender's
+ * sentence. A receiver that does not know the code makes it NEWER, with that sentence. A peer of release 0.3.0 sends some
+ * failures without `exact`, as `code` and `detail` alone.
  */
 import { codec } from './codec.ts'
 import { RULES } from './error-rules.ts'
-import { type Code, describeFailure, type Failure, nextStep } from './errors.ts'
+import { describeFailure, type Failure, nextStep } from './errors.ts'
 import { failed, type Outcome } from './outcome.ts'
 import { clipped, optional, record, text } from './shape.ts'
-import { spelled } from './phrases.ts'
 
 /** The longest JSON of a failure, which fits NO_HOST with a reason for each of 256 hosts. */
 const DETAIL_LENGTH_MAX = 32 * 1024
@@ -23,50 +23,17 @@ const carried = codec(
   DETAIL_LENGTH_MAX + 128,
 )
 
-/** The failure codes that Godwit's first release knows. */
-const FIRST_CODES: ReadonlySet<Code> = new Set<Code>([
-  ...(['FRAME_INVALID', 'FRAME_TOO_LARGE', 'PEER_UNREACHABLE', 'PEER_BUSY', 'TIMEOUT', 'USAGE'] as const),
-  ...(['CONFIG_INVALID', 'SPEC_INVALID', 'NOT_FOUND', 'AMBIGUOUS', 'NAME_TAKEN', 'UNSUPPORTED'] as const),
-  ...(['DATA_MISSING', 'DATA_EXISTS', 'DATA_FOREIGN', 'DATA_NEWER', 'DATA_LOCKED', 'DATA_LEFT'] as const),
-  ...(['DATA_MISMATCH', 'DATA_CORRUPT', 'KEY_FILE', 'STORE_KEY', 'ADDRESS_IN_USE', 'TOOL_MISSING'] as const),
-  ...(['DISK_FULL', 'IO', 'DAEMON_UNREACHABLE', 'STOPPING', 'CANCELLED', 'INTERNAL'] as const),
-  ...(['TOKEN_REFUSED', 'NOT_ADMITTED', 'REMOVED', 'PEER_IN_USE', 'VOTES_HELD', 'RATE_LIMITED'] as const),
-  ...(['NO_LEADER', 'NO_QUORUM', 'UNCERTAIN', 'NOT_LEADER', 'NOT_VOTER', 'PROPOSAL_DROPPED'] as const),
-  ...([
-    'OUTCOME_UNKNOWN',
-    'SESSION_EXPIRED',
-    'COMMAND_UNREADABLE',
-    'FEATURE_OFF',
-    'FEATURE_UNKNOWN',
-    'STALE',
-  ] as const),
-  ...(['NO_HOST', 'BUSY', 'NOT_GRANTED', 'ILLEGAL_STATE', 'HYPERVISOR', 'MOVE_REFUSED'] as const),
-  ...(['MOVE_CANCELLED', 'MOVE_TAKEN', 'IMAGE_INVALID', 'CHUNK_MISSING', 'CHUNK_CORRUPT', 'QUOTA'] as const),
-  ...(['NOT_HELD', 'NO_SOURCE', 'FILE_UNCHOSEN', 'SOURCE_SILENT', 'SOURCE_REFUSED'] as const),
-])
-
-/** Converts a failure into a form that the first release understands. */
-function plain(failure: Failure): Failure {
-  if (FIRST_CODES.has(failure.code)) return spelled(failure)
-  // Codes that the first release does not know become USAGE, whose text that release prints unchanged.
-  const why = describeFailure(failure)
-  const next = nextStep(failure)
-  return { code: 'USAGE', why: why.slice(0, SENTENCE_LENGTH_MAX), ...(next !== undefined && { next }) }
-}
-
 export function encodeFailure(failure: Failure): Uint8Array {
-  const detail = JSON.stringify(plain(failure))
-  if (detail.length > DETAIL_LENGTH_MAX / 4)
-    return encodeFailure({
-      code: 'INTERNAL',
-      why: describeFailure(failure).slice(0, SENTENCE_LENGTH_MAX),
-    })
-  const { code } = plain(failure)
-  const whole = JSON.stringify(failure)
-  if (whole === detail || whole.length > DETAIL_LENGTH_MAX / 4) return carried.encode({ code, detail })
+  const { code } = failure
+  const detail = JSON.stringify(failure)
   const sentence = describeFailure(failure)
-  const exact = { code: failure.code, detail: whole, sentence, next: nextStep(failure) ?? '' }
-  return carried.encode({ code, detail, exact })
+  if (detail.length > DETAIL_LENGTH_MAX / 4)
+    return encodeFailure({ code: 'INTERNAL', why: sentence.slice(0, SENTENCE_LENGTH_MAX) })
+  return carried.encode({
+    code,
+    detail: '{}',
+    exact: { code, detail, sentence, next: nextStep(failure) ?? '' },
+  })
 }
 
 /** @throws GodwitError FRAME_INVALID or FRAME_TOO_LARGE */
@@ -92,14 +59,15 @@ function readable(code: string, detail: string): Failure | undefined {
   }
 }
 
-/**
- * Converts an outcome into the JSON that a Raft group stores. The first release reads `failure`, and later releases
- * read `exact`.
- */
-export const outcomeToJson = (outcome: Outcome<unknown>): object =>
-  outcome.ok ? outcome : { ...failed(plain(outcome.failure)), exact: outcome.failure }
+/** Converts the outcome of a proposal into JSON. A peer that does not know the code in `exact` reads `failure`. */
+export function outcomeToJson(outcome: Outcome<unknown>): object {
+  if (outcome.ok) return outcome
+  const { failure: exact } = outcome
+  const sentence = describeFailure(exact)
+  return { ...failed({ code: 'NEWER', of: exact.code, sentence, next: nextStep(exact) ?? '' }), exact }
+}
 
-/** Parses an outcome that a Raft group has stored. Returns undefined if `value` is not an outcome. */
+/** Parses the outcome of a proposal. Returns undefined if `value` is not an outcome. */
 export function outcomeFromJson(value: unknown): Outcome<unknown> | undefined {
   const { ok: isOk, failure, exact } = (value ?? {}) as { ok?: unknown; failure?: unknown; exact?: unknown }
   if (typeof isOk !== 'boolean') return undefined

@@ -1,5 +1,5 @@
 /** The frames of consoles, screens and commands in guests. */
-import { encodeFailure } from '../../../protocols/failure.ts'
+import { codec } from '../../../protocols/codec.ts'
 import {
   type GuestFrame,
   guestFrame,
@@ -9,7 +9,15 @@ import {
 import { golden, sturdy } from '../golden.ts'
 
 const vm = 'harbour1-01ARZ3NDEKTSV4RRFFQ6000001'
-const failure = encodeFailure({ code: 'GUEST_UNREACHABLE', vm: 'web', what: 'console', why: 'ended' })
+const sentence = 'the console of web cannot be reached: the VM was shut down, or has moved'
+const next = 'godwit vm show web'
+const detail = JSON.stringify({ code: 'GUEST_UNREACHABLE', vm: 'web', what: 'console', why: 'ended' })
+/** A failure as 0.3.0 encodes it. */
+const failure = codec<object>('any', (value) => value as object).encode({
+  code: 'USAGE',
+  detail: JSON.stringify({ code: 'USAGE', why: sentence, next }),
+  exact: { code: 'GUEST_UNREACHABLE', detail, sentence, next },
+})
 const frames: readonly GuestFrame[] = [
   { kind: 'open', ticket: '0f'.repeat(16) },
   { kind: 'data', bytes: new TextEncoder().encode('ls\r') },

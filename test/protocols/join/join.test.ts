@@ -44,7 +44,10 @@ const token: Token = {
 }
 
 const answer = { kind: 'welcome' as const, welcome }
-const refusal = { kind: 'refused' as const, failure: encodeFailure(refused) }
+const any = codec<object>('any', (value) => value as object)
+/** A failure without `exact`, as 0.3.0 sends this one. */
+const plain = any.encode({ code: refused.code, detail: JSON.stringify(refused) })
+const refusal = { kind: 'refused' as const, failure: plain }
 
 const version1: [name: string, frame: Uint8Array, back: (frame: Uint8Array) => unknown, value: unknown][] = [
   ['join-hello', joinHello.encode(hello), (frame) => joinHello.decode(frame), hello],
@@ -125,23 +128,21 @@ test('a failure is decoded as it was encoded; an unknown one becomes a text', (t
     { code: 'INTERNAL', why: 'x' },
   ]
   for (const failure of failures) t.deepEqual(decodeFailure(encodeFailure(failure)), failure)
-  const any = codec<object>('any', (value) => value as object)
+  t.deepEqual(decodeFailure(plain), refused)
   const unknown = any.encode({ code: 'FROM_TOMORROW', detail: '{"why":"because"}' })
   t.like(decodeFailure(unknown), { code: 'INTERNAL' })
   t.regex((decodeFailure(unknown) as { why: string }).why, /FROM_TOMORROW.*because/)
-  const unprintable = encodeFailure({ code: 'NO_HOST', vm: 'web' } as Failure)
+  const unprintable = any.encode({ code: 'NO_HOST', detail: '{"vm":"web"}' })
   t.is(decodeFailure(unprintable).code, 'INTERNAL')
   const huge = { code: 'NO_HOST' as const, vm: 'x', reasons: [{ host: 'p', why: 'y'.repeat(20_000) }] }
   t.is(decodeFailure(encodeFailure(huge)).code, 'INTERNAL')
 })
 
-/** As a peer of the first release reads it, and a peer that does not know the failure. */
-test('an older peer gets a newer failure as one that it knows', (t) => {
+test('a peer that does not know a failure gets the sentence of its sender', (t) => {
   const whole = codec<Record<string, unknown>>('any', (value) => value as Record<string, unknown>)
   const coded: Failure = { code: 'MOVE_REFUSED', vm: 'web', why: { say: 'there-already' } }
   t.deepEqual(decodeFailure(encodeFailure(coded)), coded)
   const { exact, code, detail } = whole.decode(encodeFailure(coded))
-  t.deepEqual([code, JSON.parse(String(detail))], ['MOVE_REFUSED', { ...coded, why: 'it is there already' }])
 
   const later = {
     code: 'HOST_FLOODED',
@@ -153,8 +154,4 @@ test('an older peer gets a newer failure as one that it knows', (t) => {
   t.deepEqual(heard, { code: 'NEWER', of: 'HOST_FLOODED', sentence: 'mast is flooded', next: 'dry it' })
   t.is(describeFailure(heard), 'mast is flooded')
   t.deepEqual(decodeFailure(encodeFailure(heard)), heard)
-  t.like(JSON.parse(String(whole.decode(encodeFailure(heard))['detail'])), {
-    code: 'USAGE',
-    why: 'mast is flooded',
-  })
 })
