@@ -9,7 +9,7 @@ import { draftFrom, isWithdrawal, targetOf } from '../features/fleets/rules/roll
 import { planRevision } from '../features/fleets/rules/waves.ts'
 import { keyFileOf } from './credentials/key-file.ts'
 import { agreed } from './input/confirmation.ts'
-import { causeOfError, unlessOlder, usage } from './failures.ts'
+import { causeOfError, usage } from './failures.ts'
 import { fetchRevision, isUnvouched, publishRevision, readFleet } from './fleet-publish.ts'
 import { awaitRollout } from './waits/rollout.ts'
 import type { Session } from './session.ts'
@@ -22,10 +22,7 @@ export async function rollBack(session: Session): Promise<number> {
   const { candidate, newest, stable } = base
   let number = stable
   if (isWithdrawal(base, to)) {
-    const answer = await unlessOlder(
-      session.get('fleet.rollback', { name, dryRun, ifBase: { candidate, newest, stable } }),
-    )
-    if (answer === undefined) await session.get('fleet.steer', { name, step: 'withdraw', dryRun })
+    await session.get('fleet.rollback', { name, dryRun, ifBase: { candidate, newest, stable } })
     const then =
       stable === 0 ? 'there is none to go back to' : `its sites go back to revision ${stable} in their hours`
     session.note(`revision ${candidate} ${dryRun ? 'would be' : 'was'} withdrawn; ${then}`)
@@ -63,7 +60,7 @@ async function restore(session: Session, name: string, restores: number): Promis
   const { candidate, newest, stable } = fleet.base
   const order = { name, to: restores, ifBase: { candidate, newest, stable } }
   if (isOfHosts(planned) && keyFileOf(session) === undefined) refuse(UNSIGNED)
-  if (session.has('dryRun')) await unlessOlder(session.get('fleet.rollback', { ...order, dryRun: true }))
+  if (session.has('dryRun')) await session.get('fleet.rollback', { ...order, dryRun: true })
   else {
     if (!(await agreed(session, `Publish ${plan}?`))) return undefined
     if (!(await publishAtPeer(session, order))) await publishRevision(session, fleet, draft)
@@ -75,16 +72,16 @@ async function restore(session: Session, name: string, restores: number): Promis
 }
 
 /**
- * Asks the peer to publish the rollback. Returns false if the CLI must publish it instead: to sign it, to show the
- * progress of a long copy, or because the peer is too old.
+ * Asks the peer to publish the rollback. Returns false if the CLI must publish it instead: to sign it, or to show the
+ * progress of a long copy.
  */
 async function publishAtPeer(session: Session, order: object): Promise<boolean> {
   if (keyFileOf(session) !== undefined) return false
   try {
     // The peer tries to publish the rollback once, without waiting for copies of its images, which is enough where
     // other sites still have the images.
-    const answer = await unlessOlder(session.get('fleet.rollback', { ...order, copyMs: 0 }))
-    return answer !== undefined
+    await session.get('fleet.rollback', { ...order, copyMs: 0 })
+    return true
   } catch (error) {
     if (causeOfError(error).code === 'copy-timeout') return false
     throw error

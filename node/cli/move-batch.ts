@@ -8,7 +8,7 @@ import { RULES } from '../../protocols/error-rules.ts'
 import type { Moves } from '../features/moves/plans/move-steps.ts'
 import type { JobView, PlanStepView } from '../rpc/views.ts'
 import { finish, showStarted, START_MS } from './commands/job.ts'
-import { failureOfJob, INTERRUPTED, Refused, unlessOlder } from './failures.ts'
+import { failureOfJob, INTERRUPTED, Refused, unless } from './failures.ts'
 import { AWAY_MS } from './waits/job-poller.ts'
 import { follow, type FollowTerms } from './waits/job.ts'
 import { tellForecast } from './move-start.ts'
@@ -21,7 +21,7 @@ import { VMS } from './commands/arguments.ts'
 const END_MS = 3_000
 
 export async function moveSeveral(session: Session, moves: Moves, timeoutMs: number): Promise<number> {
-  const started = await unlessOlder(session.get('vm.move-batch', moves, START_MS))
+  const started = await unless(['UNSUPPORTED'], session.get('vm.move-batch', moves, START_MS))
   return followMoves(session, started?.job ?? moves, timeoutMs, moves)
 }
 

@@ -1,5 +1,5 @@
 /**
- * Runs a plan of moves in the CLI process, when a peer is too old to store the plan. Moves that have not started are
+ * Runs a plan of moves in the CLI process, when no log can store the plan. Moves that have not started are
  * dropped when the command ends.
  */
 import { failureOf } from '../../protocols/errors.ts'
@@ -12,7 +12,6 @@ import { planView } from '../toolkit/jobs/plan-view.ts'
 import type { Asker } from '../features/moves/plans/step-kind.ts'
 import type { JobView } from '../rpc/views.ts'
 import { changeStep, type Plan, type PlanDraft } from '../state/plans.ts'
-import { unlessOlder } from './failures.ts'
 import { CLOCK } from './waits/clock.ts'
 import { ANSWER_MS, AWAY_MS } from './waits/job-poller.ts'
 import { LOOK_MS } from './waits/wait.ts'
@@ -28,7 +27,7 @@ export async function carryOut(
   const { io } = session
   const rpc = askerOf(session)
   const drafted = await draft(session, moves)
-  // No step is retried, because a host of an older release would start another move for each request.
+  // No step is retried, because a request without an assigned job would start another move.
   const steps = drafted.steps.map((step) => ({ ...step, waits: false }))
   const plan: Plan = { ...drafted, steps, generation: 0, isCancelled: false }
   const plans = new PlanRunner({
@@ -46,8 +45,7 @@ export async function carryOut(
     if (!isOver()) plans.advance([plan])
     see(planView(plan, session.peer))
   }
-  if (!plan.isEager)
-    session.note('No peer keeps these moves, as while one is not upgraded: leave this command running.')
+  if (!plan.isEager) session.note('No peer keeps these moves: leave this command running.')
   for (advance(); !isOver() && plan.endedMs === undefined; advance()) await io.sleep(LOOK_MS)
 }
 
@@ -64,12 +62,9 @@ const runnerOf = ({ io }: Session): Runner => new Runner({ ...CLOCK, nowMs: () =
 /** Returns an RPC client that sends every request to the command's peer, which forwards it. */
 function askerOf(session: Session): Asker {
   const ask = async (method: string, asked: object, timeoutMs: number): Promise<unknown> => {
-    const { after, assigned: _, ...params } = asked as { after?: string[]; assigned?: object }
+    const { assigned: _, ...params } = asked as { assigned?: object }
     const name = (method === 'vm.rehearse' ? 'vm.forecast' : method) as Method
-    // An older peer does not know `after`, so the request is repeated without it. Such a peer makes no forecast either,
-    // so its moves overlap only with --detach.
-    const ordered = after && (await unlessOlder(session.ask(name, { ...params, after }, timeoutMs)))
-    return (ordered ?? (await session.ask(name, params, timeoutMs))).value
+    return (await session.ask(name, params, timeoutMs)).value
   }
   const call: Asker['call'] = (_, method, params, done, { timeoutMs = 2 * ANSWER_MS } = {}) =>
     void ask(method, params, timeoutMs)

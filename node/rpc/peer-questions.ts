@@ -196,11 +196,10 @@ export const PEER_QUESTIONS = {
       wireBytes: z.number(),
       comparedBytes: z.number(),
       /**
-       * The part of `wireBytes` that comes from chunks that were not compared in time and count as whole. An older peer
-       * does not report it.
+       * The part of `wireBytes` that comes from chunks that were not compared in time and count as whole.
        */
       unsureBytes: z.number().optional(),
-      /** How slow the CPU of the answering host is (node/base/slowness.ts). An older peer does not report it. */
+      /** How slow the CPU of the answering host is (node/base/slowness.ts). */
       slowness: z.number().positive().optional(),
       bytesPerSecond: z.number().nullable(),
     }),
@@ -411,8 +410,8 @@ export const PEER_QUESTIONS = {
     params: z.strictObject({ group: z.string().min(1).max(96) }),
     answer: z.object({
       index: z.number(),
-      /** The generation of the group's log. A leader of an older release does not send it. */
-      generation: z.number().optional(),
+      /** The generation of the group's log. */
+      generation: z.number(),
     }),
     askers: 'mesh',
   },

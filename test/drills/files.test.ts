@@ -1,4 +1,4 @@
-/** Applies files and a fleet at a follower of real peers: with a limited site, a site that is down, and a site of an older version. */
+/** Applies files and a fleet at a follower of real peers: with a limited site, and a site that is down. */
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
@@ -6,7 +6,6 @@ import type { GroupView } from '../../node/rpc/views.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import { importGuest } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
-import { launcherOf, SECOND } from '../upgrade/released.ts'
 
 const COMMANDS = [
   'diff -f mesh',
@@ -78,20 +77,4 @@ test.serial('files are applied at a follower, also to a site that is limited or 
   )
   t.regex(await type(mast, 'apply -f shops'), /1 created/)
   t.regex(await type(heron, 'apply -f shops'), /3 unchanged/)
-})
-
-test.serial('a site with a released peer takes VMs from files, without a record', async (t) => {
-  const { mesh, type, write } = open(t)
-  const old = await mesh.peer('old', 'harbour', { ...HOST, launcher: launcherOf(SECOND) })
-  const quay = await mesh.peer('quay', 'harbour', HOST)
-  await mesh.form(old, quay)
-  await importGuest(mesh, quay, 'guest')
-  const web = (memory: number): void =>
-    write('web.yaml', `vm: web\nmemory: ${memory}\ndisks: [{ image: guest }]`)
-  web(32)
-  await type(quay, 'apply -f web.yaml')
-  t.regex(await type(quay, 'apply -f web.yaml'), /^1 unchanged/)
-  web(48)
-  await type(quay, 'apply -f web.yaml', 7)
-  t.regex(await type(quay, 'apply -f web.yaml --overwrite'), /32 -> 48/)
 })

@@ -24,17 +24,14 @@ import { metered } from './peers.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { TRAFFIC } from './traffic.ts'
 
-/**
- * Describes a Raft group: its leader, unreachable voters, and a log that cannot be written. An older peer does not send
- * `unwritable`.
- */
+/** Describes a Raft group: its leader, unreachable voters, and a log that cannot be written. */
 function stateOfGroup({ ageMs, group, leader, missing, role, unwritable }: GroupView): string {
   const led = leader === '' ? `no leader for ${humanDuration(ageMs)}` : `led by ${leader}`
   const missed = missing.length === 0 ? '' : `, unreachable: ${missing.join(' ')}`
   return `${group} ${role}, ${led}${missed}${unwritable ? `, CANNOT WRITE: ${unwritable}` : ''}`
 }
 
-/** Describes the status endpoint. Peers of older releases do not send `httpReaders` and `httpProblem`. */
+/** Describes the status endpoint. */
 function endpointText({ http, httpProblem, httpReaders }: StatusView): string {
   const open = 'everyone who reaches it can read it (http.tokens is off)'
   return [http || 'off', httpReaders === 'everyone' ? open : '', httpProblem ?? '']
@@ -82,7 +79,6 @@ export const GROUPS: Views = {
     },
     {
       key: 'clock',
-      // Peers of older releases do not send `clockAheadMs`.
       value: (v) => v.clockAheadMs ?? '',
       text: (v) => describeClock(v.clockAheadMs) ?? 'the same as on other peers',
     },

@@ -10,8 +10,7 @@ export const OPERATORS: Views = {
     { key: 'admitted-by', value: (v) => v.admittedBy },
     seen,
     { key: 'id', wide: true, value: (v) => v.id },
-    // Peers of older releases do not send `role`.
-    { key: 'role', value: (v) => v.role ?? 'admin' },
+    'role',
     { key: 'project', value: (v) => v.project ?? '', text: (v) => v.project ?? 'all' },
     { key: 'site', value: (v) => v.site ?? '', text: (v) => v.site ?? 'all' },
     { ...time<OperatorView>('ends', (v) => v.endsAt ?? ''), wide: true, isSparse: true, usual: '' },

@@ -176,8 +176,7 @@ export const PEERS: Views = {
     { key: 'used-by', value: (v) => v.usedBy },
     { key: 'made-by', wide: true, value: (v) => v.madeBy },
     seen,
-    // An older peer has join tokens only, and does not send `role` and `name`.
-    { key: 'role', value: (v) => v.role ?? 'peer' },
+    'role',
     { key: 'name', value: (v) => v.name ?? '', text: (v) => v.name || '-' },
     {
       key: 'grants',

@@ -1,4 +1,4 @@
-/** The lines of `status` about traffic to other sites. An older peer does not send them. */
+/** The lines of `status` about traffic to other sites. */
 import { PURPOSE_ROWS, PURPOSES } from '../../../protocols/traffic.ts'
 import type { StatusView } from '../../rpc/views.ts'
 import { sizeOf } from '../../rpc/budget-text.ts'

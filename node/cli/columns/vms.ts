@@ -63,8 +63,7 @@ const vm = view<VmView>(fullName, [
   bytes('memory', (v) => sizeOf(v).memoryMiB * MIB, { narrow: 4 }),
   {
     key: 'age',
-    // Peers of older releases do not send `createdAt`.
-    value: (v) => v.createdAt ?? null,
+    value: (v) => v.createdAt,
     text: (v, nowMs) => (v.createdAt ? humanDuration(nowMs - Date.parse(v.createdAt)) : '-'),
     narrow: 2,
   },
@@ -234,11 +233,7 @@ export const VMS: Views = {
     { key: 'at-next-start', value: (v) => v.atNextStart.join(' ') },
     { key: 'id', wide: true, value: (v) => v.id },
   ]),
-  // A peer of an older release sends only the id of a deleted VM, without its name.
-  'vm-deleted': view<{ id: string; name?: string }>('id', [
-    'id',
-    { key: 'name', value: (v) => v.name ?? '' },
-  ]),
+  'vm-deleted': view<{ id: string; name: string }>('id', ['id', 'name']),
   'move-forecast': view<MoveForecast>('host', [
     'host',
     { key: 'sends', value: (v) => v.wireBytes, text: (v) => humanBytes(v.wireBytes) },

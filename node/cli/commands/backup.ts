@@ -1,15 +1,13 @@
 /** `vm backup`, and the commands on the backups in a folder or a bucket. */
-import { siteIdOfVm } from '../../../protocols/ids.ts'
 import { DEFAULT_BACKUP_KEEP, storedSpan } from '../../vm/protection.ts'
 import { specChangesFor } from '../../vm/rule-changes.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import { type ArgumentRow, below, type Command, instead, type OptionRow, OWN } from '../command.ts'
 import { keyFileOf } from '../credentials/key-file.ts'
-import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
+import { envelopeOf, PARTIAL, usage } from '../failures.ts'
 import { follow } from '../waits/job.ts'
 import { restoreAll } from '../restore-all.ts'
 import type { Session } from '../session.ts'
-import { changeRule } from '../spec-change.ts'
 import { showOrWatch } from '../output/watch.ts'
 import { VMS } from './arguments.ts'
 import { ACCESS, openRepository, PLACE, placeOf, SAVED_VM, WHERE } from './backup-access.ts'
@@ -22,8 +20,6 @@ import { confirmedRule } from '../losses.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { view } from '../columns/column.ts'
 
-/** The most VMs that an error message lists. */
-const CHOICES_MAX = 8
 const ANY_VM: ArgumentRow = {
   name: 'vm',
   summary: 'name, site/name or id that a VM had; all without it',
@@ -233,7 +229,6 @@ async function inRepository(
 ): Promise<number> {
   const path = placeOf(session, session.word('place'))
   await openRepository(session, path, false)
-  if (method === 'backup.prune') await checkSiteIsHeeded(session, path)
   return runJob(session, method, { path, name: session.words['vm'], ...params })
 }
 
@@ -291,7 +286,10 @@ async function setRule(
   const planned = terms ? { addBackup: { to, via: vm.hostId, ...terms } } : { removeBackup: to }
   if (!(await confirmedRule(session, name, shown, planned))) return 1
   const addBackup = terms && { to, via: (await openRepository(session, to, true)).via, ...terms }
-  const { backups = [] } = await changeRule(session, name, addBackup ? { addBackup } : { removeBackup: to })
+  const { backups = [] } = await session.get('vm.protect', {
+    name,
+    ...(addBackup ? { addBackup } : { removeBackup: to }),
+  })
   const rules = backups.map((rule) => ({ vm: vm.name, ...rule }))
   await session.showItem('backup-rule', rules)
   if (terms) session.note(`if ${vm.name} has no scheduled backup there yet, the first backup starts now`)
@@ -357,14 +355,12 @@ async function restoreBackup(session: Session): Promise<number> {
     usage('--as makes its copy at this site, and takes no --to')
   await openRepository(session, path, false)
   if (isAll) return restoreAll(session, path, terms)
-  await checkSiteIsHeeded(session, path)
   const order = { path, name: session.word('vm'), ...terms }
   // This command drives the restore itself if it may need a confirmation or have to sign a request, because a job can do
   // neither.
   const mayAsk = !session.has('yes') && terms.as === undefined
   const needsCommand = mayAsk || keyFileOf(session) !== undefined
-  const started = needsCommand ? undefined : await unlessOlder(session.get('backup.recover', order))
-  if (started !== undefined) return finishRecovery(session, started.job)
+  if (!needsCommand) return finishRecovery(session, (await session.get('backup.recover', order)).job)
   const { job } = await session.get('backup.restore', order)
   const end = await follow(session, job, { needsCommand: false })
   if ('exit' in end) return end.exit
@@ -383,27 +379,6 @@ async function finishRecovery(session: Session, job: string): Promise<number> {
     isOver: () => shown !== job,
   })
   return 'exit' in end && shown === job ? end.exit : finish(session, shown)
-}
-
-/**
- * Refuses an ambiguous `site/name` if the peer runs an older release. Such a peer ignores the site, and would restore
- * or prune a namesake of another site.
- */
-async function checkSiteIsHeeded(session: Session, path: string): Promise<void> {
-  if (session.words['vm']?.includes('/') !== true) return
-  const name = session.word('vm')
-  const { backups } = await session.get('backup.list', { path })
-  if (backups.some(({ site }) => site !== undefined)) return
-  const named = backups.filter((each) => name.endsWith(`/${each.name}`))
-  const ids = [...new Set(named.map(({ vm }) => vm))]
-  const sites = new Map((await session.get('vm.list')).map(({ id, site }) => [id, site]))
-  const isElsewhere = (id: string): boolean => sites.has(id) && !name.startsWith(`${sites.get(id)}/`)
-  if (!ids.some(isElsewhere) && new Set(ids.map(siteIdOfVm)).size <= 1) return
-  const choices = ids.slice(0, CHOICES_MAX).map((id) => `${id} (${sites.get(id) ?? 'site unknown'})`)
-  usage(
-    `this peer runs an older godwit, which ignores the site in ${name}; name the VM by its id: ${choices.join(', ')}`,
-    `godwit backup list ${path} ${name} -o wide`,
-  )
 }
 
 /** Returns no question for a prune that only frees space. */

@@ -16,9 +16,7 @@ export const DEVICE_COMMANDS: readonly Command[] = [
         const answered = await session.ask('device.list', {})
         const { devices, silent } = answered.value
         const warnings =
-          silent.length === 0
-            ? []
-            : [`without these sites, which are silent or run an older godwit: ${silent.join(', ')}`]
+          silent.length === 0 ? [] : [`without these sites, which are silent: ${silent.join(', ')}`]
         return { ...answered, value: devices, warnings }
       }
       if (session.has('watch')) return watch(session, read, 'device')

@@ -10,7 +10,7 @@ export const EARLY = {
 
 const HINT_MS = 120_000
 
-/** Returns the parameter for `--early`. It is left out without the flag, because peers of earlier releases refuse it. */
+/** Returns the parameter for `--early`. */
 export const earlyOf = (session: Session): { early?: true } => (session.has('early') ? { early: true } : {})
 
 /**

@@ -6,7 +6,7 @@ import type { Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT, start } from './job.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { IMAGE } from './arguments.ts'
-import { PARTIAL, unlessOlder } from '../failures.ts'
+import { PARTIAL } from '../failures.ts'
 
 const ANY_IMAGE = { ...IMAGE, summary: 'name, site/name or id of the image' }
 const FROM = {
@@ -50,9 +50,7 @@ export const IMAGE_PULL: Command = {
 }
 
 async function plan(session: Session, params: object, as: string): Promise<number> {
-  const planned =
-    (await unlessOlder(session.print('image-plan', 'image.plan', { ...params, as }, PLAN_MS))) ??
-    (await session.print('image-plan', 'image.plan', params, PLAN_MS))
+  const planned = await session.print('image-plan', 'image.plan', { ...params, as }, PLAN_MS)
   const { nowhere, silent, unable } = shownWithSites(planned)
   const unheard = [...silent, ...unable]
   if (unheard.length > 0)

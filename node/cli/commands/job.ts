@@ -3,7 +3,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { type Command, instead, OWN } from '../command.ts'
-import { unlessOlder, usage } from '../failures.ts'
+import { usage } from '../failures.ts'
 import { follow, type FollowTerms, type JobEnd } from '../waits/job.ts'
 import { durationOf, type Session } from '../session.ts'
 import { showOrWatch } from '../output/watch.ts'
@@ -95,8 +95,7 @@ export const JOB_COMMANDS: readonly Command[] = [
 
 function list(session: Session): Promise<number> {
   return showOrWatch(session, 'job', async () => {
-    const answered = await unlessOlder(session.ask('job.list-all', {}))
-    if (answered === undefined) return session.ask('job.list', {})
+    const answered = await session.ask('job.list-all', {})
     const { jobs, missing, omitted } = answered.value
     const warnings = [
       ...(missing.length > 0 ? [`jobs may be missing; not heard from: ${missing.join(', ')}`] : []),

@@ -50,7 +50,7 @@ export function nicOf(text: string): Nic {
     mac: single('MAC address', values('mac')),
     vlan: vlan === undefined ? undefined : Number(vlan),
     trunks: values('trunks').join(';') || undefined,
-    // A single address of either family goes into `address`, which older peers know.
+    // A single address of either family goes into `address`.
     ...(address === undefined
       ? { address: address6, gateway: gateway6 }
       : { address, gateway, address6, gateway6 }),

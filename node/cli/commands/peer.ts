@@ -6,7 +6,7 @@ import type { Answer } from '../../rpc/operations.ts'
 import { type Command, instead, OWN_ALONE } from '../command.ts'
 import { confirmed, DRY_RUN } from '../input/confirmation.ts'
 import { followMoves } from '../move-batch.ts'
-import { envelopeOf, unlessOlder, usage } from '../failures.ts'
+import { envelopeOf, unless, usage } from '../failures.ts'
 import { commonExit } from '../several.ts'
 import { parseDuration } from '../../base/duration.ts'
 import type { RemovalView } from '../../rpc/views.ts'
@@ -190,8 +190,7 @@ async function drain(session: Session): Promise<number> {
   if (to !== undefined && !movesVms) usage('--to needs --move-vms')
   if (session.has('moveBack'))
     return (await import('../move-back.ts')).moveBack(session, params.name, session.timeoutOr(MOVE_MS))
-  const emptying = movesVms ? session.ask('peer.drain', { ...params, moveTo: to ?? 'auto' }) : undefined
-  const answered = (emptying && (await unlessOlder(emptying))) ?? (await session.ask('peer.drain', params))
+  const answered = await session.ask('peer.drain', { ...params, ...(movesVms && { moveTo: to ?? 'auto' }) })
   const peer = answered.value
   const name = `${peer.site}/${peer.name}`
   const again = `godwit peer drain ${name}`
@@ -238,10 +237,7 @@ async function vmsLeftOn(session: Session, peer: Answer<'peer.drain'>): Promise<
       ? await session.get('peer.drain', { name: peer.id, dryRun: true }).catch(() => peer)
       : peer
   if (answer.holds !== undefined) return listed(answer.holds)
-  // Peers of older releases do not send `holds`.
-  if (peer.vms === 0) return ''
-  const vms = await vmsOn(session, peer.id).catch(() => [])
-  return listed(vms.map(({ name }) => name)) || many(peer.vms, 'VM')
+  return peer.vms === 0 ? '' : many(peer.vms, 'VM')
 }
 
 const vmsOn = async (session: Session, peer: string): Promise<VmView[]> =>
@@ -278,7 +274,8 @@ async function forecastMoves(session: Session, peer: string, to: string | undefi
   const exits: number[] = []
   for (const { id, name } of ordered)
     try {
-      await unlessOlder(ask(id, name))
+      // A workload of a driver program has no forecast.
+      await unless(['UNSUPPORTED'], ask(id, name))
       exits.push(0)
     } catch (error) {
       const { exit, message } = envelopeOf(error, '')
@@ -321,8 +318,7 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
   const forVolumes = new Wait(session, LEFT_MS + session.timeoutOr(MOVE_MS))
   for (;;) {
     const answer = await session.get('peer.drain', { name: id, dryRun: true })
-    // Peers of older releases do not send these fields.
-    const { holds = [], reported = true, volumes: [volume] = [] } = answer as Partial<typeof answer>
+    const { holds = [], reported, volumes: [volume] = [] } = answer
     if (holds.length === 0 && reported) {
       if (volume === undefined) return answer.copies?.length ? handOver(session, id) : 0
       await checkVolumeLeaves(session, answer, volume)
@@ -432,8 +428,7 @@ async function remove(session: Session, name: string): Promise<number> {
   if (orphans.length > 0)
     session.note(`warning: these VMs of ${peer} are left without a host: ${orphans.join(', ')}`)
   if (orphans.length > 0 && !own) {
-    // The names include the site, because other sites may have VMs of the same names. Peers of older releases do not
-    // send the site.
+    // The names include the site, because other sites may have VMs of the same names.
     const names = orphans.map((vm) => (site === undefined ? vm : `${site}/${vm}`))
     if (site !== undefined)
       session.note(

@@ -8,7 +8,7 @@ import { writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { recoverGroup, restoreGroup } from './raft-offline.ts'
 import { shownWithSites } from '../../base/text.ts'
-import { unlessOlder, usage } from '../failures.ts'
+import { usage } from '../failures.ts'
 import { watch } from '../output/watch.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { Begun } from '../../cluster/data-folder/offline.ts'
@@ -191,9 +191,7 @@ export const RAFT_COMMANDS: readonly Command[] = [
 
 async function health(session: Session): Promise<number> {
   const group = groupOf(session)
-  const read = async () =>
-    (await unlessOlder(session.ask('raft.health', { group, askCopies: true }))) ??
-    session.ask('raft.health', { group })
+  const read = () => session.ask('raft.health', { group, askCopies: true })
   if (session.has('watch')) return watch(session, read, 'raft-health')
   const answered = await read()
   const next = 'godwit raft list on the other peers, to find one that has its log'

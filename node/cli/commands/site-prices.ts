@@ -4,7 +4,7 @@
  */
 import { below, type Command } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
-import { envelopeOf, unless, usage } from '../failures.ts'
+import { unless, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readText } from '../input/text-input.ts'
 import { retryOnConflict } from '../spec-change.ts'
@@ -75,10 +75,5 @@ async function putPrices(session: Session, site: string | undefined, hourly: num
   const { version, written } = await session.get('policy.show', { site })
   const unit = session.text('unit') ?? written.prices?.unit ?? usage('--unit is missing: EUR/kWh, gCO2/kWh')
   const params = { site, policy: { ...written, prices: { unit, hourly } }, dryRun: session.has('dryRun') }
-  return session.get('policy.apply', { ...params, ifVersion: version }).catch((error: unknown) => {
-    const { code, message } = envelopeOf(error, '')
-    const isOlderPeer = code === 'UNSUPPORTED' || message.includes('ifVersion')
-    if (!isOlderPeer) throw error
-    return session.get('policy.apply', params)
-  })
+  return session.get('policy.apply', { ...params, ifVersion: version })
 }

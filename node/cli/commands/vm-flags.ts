@@ -91,12 +91,6 @@ export function optionsOf({ values }: Session): Record<string, unknown> {
   return given
 }
 
-/**
- * The version of the virtual hardware's layout that `--machine latest` selects on an older peer, which does not report
- * its latest layout.
- */
-const LATEST_OF_OLDER = 2
-
 export async function machineOf(session: Session): Promise<number | undefined> {
   const text = session.text('machine')
   if (text === undefined) return undefined
@@ -104,7 +98,7 @@ export async function machineOf(session: Session): Promise<number | undefined> {
     return /^[1-5]$/.test(text)
       ? Number(text)
       : usage(`--machine ${text}: write latest, or a number from 1 to 5`)
-  return (await session.get('host.abilities')).latest ?? LATEST_OF_OLDER
+  return (await session.get('host.abilities')).latest
 }
 
 export function cpusOf(session: Session): number | undefined {

@@ -7,7 +7,7 @@ import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
 import { exactName } from '../exact-names.ts'
 import type { Session } from '../session.ts'
-import { type Bind, boundTo, retryOnConflict } from '../spec-change.ts'
+import { boundTo, retryOnConflict } from '../spec-change.ts'
 import { VM, VMS } from './arguments.ts'
 import {
   cpusOf,
@@ -141,16 +141,10 @@ async function set(session: Session): Promise<number> {
   const waiting = await queueFor(session, name)
   // A command that is queued for a site is based on a cached copy of the spec. Reading that copy again would not
   // resolve a conflict, so there is no retry.
-  return waiting === undefined
-    ? retryOnConflict(session, (bind) => setOnce(session, bind))
-    : setOnce(session, boundTo, waiting)
+  return waiting === undefined ? retryOnConflict(session, () => setOnce(session)) : setOnce(session, waiting)
 }
 
-async function setOnce(
-  session: Session,
-  bind: Bind,
-  waiting?: Awaited<ReturnType<typeof queueFor>>,
-): Promise<number> {
+async function setOnce(session: Session, waiting?: Awaited<ReturnType<typeof queueFor>>): Promise<number> {
   const name = session.word('vm')
   let basis: Answer<'vm.show'> | undefined
   const read: Read = async () =>
@@ -188,7 +182,7 @@ async function setOnce(
   const params = {
     name,
     changes: { ...complete },
-    ...(basis && (await bind(basis.spec))),
+    ...(basis && (await boundTo(basis.spec))),
     ...(session.text('image') !== undefined && { newestImage: true, ...(sidecar && { sidecar }) }),
     ...(session.text('cdrom') !== undefined && basis?.spec.isolation === 'vm' && { newestKernel: true }),
   }

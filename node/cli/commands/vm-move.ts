@@ -130,7 +130,7 @@ function move(session: Session, rehearsal?: Rehearsal): Promise<number> {
   return session.has('dryRun') ? plan(session, params, rehearsal) : startMove(session, params)
 }
 
-/** Returns only the move options that the operator typed, because an older peer may not know all options. */
+/** Returns the move options that the operator typed. */
 function typedOptionsOf(session: Session): object {
   const [hours, pause, ifBusy] = ['cutoverWindow', 'maxDowntime', 'onNonconverge'].map((flag) =>
     session.text(flag),

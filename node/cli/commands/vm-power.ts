@@ -47,7 +47,6 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     method: 'vm.start',
     waits: true,
     kind: 'vm',
-    // `force` is sent only when set, because a peer of the first release does not know it.
     params: ({ vm }, { force }) => ({ name: vm, ...(force === true && { force }) }),
   },
   {

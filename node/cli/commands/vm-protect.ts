@@ -14,7 +14,6 @@ import { FAILOVER_FLAG, untilCopied } from '../waits/copy.ts'
 import { untilSiteFailoverApplies } from '../waits/site-failover.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { changeRule } from '../spec-change.ts'
 import { VMS } from './arguments.ts'
 import { checkKeep } from './keep-flag.ts'
 import { confirmedRule, confirmedSiteRule } from '../losses.ts'
@@ -142,7 +141,7 @@ async function protectSite(session: Session): Promise<number> {
   checkKeep(session)
   const before = await session.get('site.protect', { changes: {} })
   const typed = changesOf(session, before)
-  // The peer completes the patch too, unless it runs an older release.
+  // The peer completes the patch too, unless it runs release 0.3.0.
   const changes = session.has('none') ? null : withImpliedKeys(before, typed)
   if (!(await confirmedSiteRule(session, before, changes))) return 1
   const after = await session.print('protection', 'site.protect', { changes })
@@ -172,7 +171,7 @@ async function protectVm(session: Session): Promise<number> {
   const isChanged = Object.keys(changes).length > 0 || (reset ?? failover ?? inherit) !== undefined
   const change = { changes, reset, failover, inherit } as const
   if (isChanged && !(await confirmedRule(session, name, before, change))) return 1
-  if (isChanged) await changeRule(session, name, change)
+  if (isChanged) await session.get('vm.protect', { name, ...change })
   // The VM is read again by id, because it may be renamed or moved to another site right after the change.
   const after = isChanged ? await session.get('vm.show', { name: before.vm.id }) : before
   const { protect: rule = {}, spec, vm } = after

@@ -13,7 +13,6 @@ import { MAP_BRIDGE, vmMove } from './vm-move.ts'
 import { enqueue, QUEUE_FLAGS, queueFor, showWaiting } from '../queue.ts'
 import { ANSWER_MS, showOrWatch } from '../output/watch.ts'
 import { listed } from '../../base/text.ts'
-import { unlessOlder } from '../failures.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
 export const VM_COMMANDS: readonly Command[] = [
@@ -176,9 +175,7 @@ async function removeOne(session: Session): Promise<number> {
   const isForced = session.has('force')
   const waiting = await queueFor(session, name)
   if (waiting !== undefined && isDryRun) return enqueue(session, waiting, 'vm.delete', {})
-  const plan = isDryRun
-    ? await unlessOlder(session.get('vm.delete.plan', { name, force: isForced }))
-    : undefined
+  const plan = isDryRun ? await session.get('vm.delete.plan', { name, force: isForced }) : undefined
   if (isDryRun || isForced) {
     const answered = await session.ask('vm.show', { name })
     if (isDryRun) await session.show('vm-detail', answered)
@@ -211,7 +208,7 @@ async function removeOne(session: Session): Promise<number> {
     undefined,
     goesOn,
   )
-  // A peer of an older release does not send `waitsFor`.
+  // A peer of release 0.3.0 does not send `waitsFor`.
   const { waitsFor: host } = shownWithSites(answered.value)
   if (host) throw new GodwitError({ code: 'DEFERRED', vm: name, host, wanted: 'deleted' })
   await session.show('vm-deleted', answered)

@@ -24,7 +24,7 @@ import { takes } from '../../vm/forwards.ts'
 import type { Session } from '../session.ts'
 import { within } from '../../endpoints/control/deadline.ts'
 import { networkFacts } from './networks.ts'
-import { unless, unlessOlder } from '../failures.ts'
+import { unless } from '../failures.ts'
 import { mainArch, mainProgram } from '../../drivers/qemu/architectures.ts'
 import { programAt } from '../../drivers/program/calls.ts'
 import { checkDevices } from '../../drivers/qemu/devices/scan.ts'
@@ -131,24 +131,16 @@ type Known = {
   readonly dialBacks: readonly DialBack[]
   readonly peers: readonly PeerView[]
   readonly sites: readonly SiteView[]
-  readonly recoveryKey: string | undefined
+  readonly recoveryKey: string
 }
 
 async function askPeer(session: Session): Promise<Known> {
   const status = await session.get('status')
   const peers = await session.get('peer.list')
   const sites = await session.get('site.list')
-  const recoveryKey = await unlessOlder(
-    unless(['NOT_FOUND'], session.get('recovery-key.show')).then((named) => named?.fingerprint ?? ''),
-  )
-  // A peer that was not restarted after an upgrade may not know `peer.dial-backs`.
-  return {
-    status,
-    peers,
-    sites,
-    recoveryKey,
-    dialBacks: (await unlessOlder(session.get('peer.dial-backs'))) ?? [],
-  }
+  const key = await unless(['NOT_FOUND'], session.get('recovery-key.show'))
+  const dialBacks = await session.get('peer.dial-backs')
+  return { status, peers, sites, recoveryKey: key?.fingerprint ?? '', dialBacks }
 }
 
 async function acceleratorOf(config: Config, status: StatusView | undefined): Promise<Facts['accelerator']> {

@@ -5,7 +5,6 @@ import { hostDevices } from '../../drivers/network/linux/host-network.ts'
 import { VETH } from '../../drivers/network/render/wiring.ts'
 import { whyNoNetwork } from '../../placement/needs.ts'
 import type { PeerView } from '../../rpc/views.ts'
-import { unlessOlder } from '../failures.ts'
 import type { Session } from '../session.ts'
 
 /**
@@ -13,7 +12,7 @@ import type { Session } from '../session.ts'
  * neither guests nor routers.
  */
 export async function networkFacts(session: Session, own: PeerView | undefined): Promise<Facts['networks']> {
-  const networks = (await unlessOlder(session.get('network.list'))) ?? []
+  const networks = await session.get('network.list')
   if (networks.length === 0) return undefined
   const fault = own?.routerFault
   const isUsed = fault !== undefined || hostDevices().some((name) => VETH.test(name))

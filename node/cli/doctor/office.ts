@@ -7,8 +7,8 @@ export type OfficeFacts = {
   readonly ownSite: string
   readonly sites: readonly Pick<SiteView, 'limited' | 'name' | 'peers'>[]
   readonly peers: readonly Pick<PeerView, 'addresses' | 'site'>[]
-  /** The fingerprint of the recovery key. It is empty without a key, and undefined if the peer is too old to have one. */
-  readonly recoveryKey: string | undefined
+  /** The fingerprint of the recovery key. It is empty without a key. */
+  readonly recoveryKey: string
 }
 
 /** Two trusted sites recover each other with `site recover`. From this number on, sites may reach only one of the others. */
@@ -28,8 +28,7 @@ export function judgeOffice({ ownSite, peers, recoveryKey, sites }: OfficeFacts)
   return [...judgeKey(recoveryKey), judgeNames([...new Set(names)])]
 }
 
-function judgeKey(fingerprint: string | undefined): Found[] {
-  if (fingerprint === undefined) return []
+function judgeKey(fingerprint: string): Found[] {
   if (fingerprint !== '') return [ok(`the recovery key is ${fingerprint}`)]
   const found =
     'the mesh has no recovery key: if all trusted sites are lost, somebody has to visit every other site'

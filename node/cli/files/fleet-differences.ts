@@ -147,7 +147,7 @@ export async function driftOf(
 
 /** Fetches the state of a fleet at one site, or undefined if the site does not have the fleet. */
 export const fleetAt = (session: Session, name: string, site: string): Promise<FleetSite | undefined> =>
-  unless(['NOT_FOUND', 'UNSUPPORTED'], session.get('fleet.site', { name, site }, ANSWER_MS))
+  unless(['NOT_FOUND'], session.get('fleet.site', { name, site }, ANSWER_MS))
 
 const at = (site: string, found: readonly Difference[]): Difference[] =>
   found.map((each) => ({ ...each, sites: [site] }))

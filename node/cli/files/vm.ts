@@ -7,7 +7,6 @@ import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { checkValue } from '../../base/config/yaml.ts'
-import { refusesParameter } from '../../features/older-peers/command-requests.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import {
   appliedOf,
@@ -30,7 +29,7 @@ import { withSizeAlias } from '../../vm/spec-size.ts'
 import { writtenSpec } from '../../vm/spec-text.ts'
 import { type NewSpec, unplaced, vmName } from '../../vm/spec.ts'
 import { isWithheld } from '../../vm/withheld-user-data.ts'
-import { causeOfError, unlessOlder } from '../failures.ts'
+import { causeOfError } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import { askDry, type Rehearsal } from '../rehearsal.ts'
 import { untilRunning } from '../waits/start.ts'
@@ -148,24 +147,11 @@ async function plan(world: World, written: Written): Promise<Plan> {
     mistake(source, ['vm'], `belongs to a fleet, until godwit fleet release ${fleet} --site ${home}`)
   const unchecked = shown === undefined ? await checkNotRenamedAway(world, home, spec.name) : []
   const lacking = await lackingGrants(world, [{ site: home, spec }])
-  const planned = async (applied: NewSpec['applied']): Promise<Plan> => {
-    const found = await (shown === undefined
-      ? create(world, written, home, applied)
-      : update(world, written, shown, applied))
-    return { ...found, notes: [...(found.notes ?? []), ...unchecked, ...lacking] }
-  }
-  try {
-    return await planned({ ...appliedOf(spec, site), ...appliedSecrets(written.secrets) })
-  } catch (error) {
-    // A site of an older release cannot store the `applied` record, so the plan is repeated without the record.
-    const failure = failureOf(error)
-    if (
-      !['FEATURE_OFF', 'UNSUPPORTED'].includes(failure.code) &&
-      !(failure.code === 'USAGE' && refusesParameter(failure.why, 'applied'))
-    )
-      throw error
-    return planned(undefined)
-  }
+  const applied = { ...appliedOf(spec, site), ...appliedSecrets(written.secrets) }
+  const found = await (shown === undefined
+    ? create(world, written, home, applied)
+    : update(world, written, shown))
+  return { ...found, notes: [...(found.notes ?? []), ...unchecked, ...lacking] }
 }
 
 async function show(world: World, site: string | undefined, name: string): Promise<Shown | undefined> {
@@ -184,7 +170,7 @@ async function show(world: World, site: string | undefined, name: string): Promi
 }
 
 async function fleetOf(world: World, { vm }: Shown): Promise<string | undefined> {
-  for (const { name } of (await unlessOlder(world.list('fleet.list'))) ?? []) {
+  for (const { name } of await world.list('fleet.list')) {
     if (name !== vm.name && name !== vm.name.replace(/-\d+$/, '')) continue
     const there = await fleetAt(world.session, name, vm.site)
     if (there?.vms.some(({ id }) => id === vm.id)) return name
@@ -303,12 +289,7 @@ async function create(
   }
 }
 
-async function update(
-  world: World,
-  written: Written,
-  shown: Shown,
-  record: NewSpec['applied'],
-): Promise<Plan> {
+async function update(world: World, written: Written, shown: Shown): Promise<Plan> {
   const { session } = world
   const { site, source, spec, start } = written
   const { spec: live, vm } = shown
@@ -325,7 +306,7 @@ async function update(
   const next = {
     ...live,
     ...Object.fromEntries(taken.map((key) => [key, wanted[key]])),
-    applied: record && { ...applied, ...appliedSecrets(written.secrets) },
+    applied: { ...applied, ...appliedSecrets(written.secrets) },
   }
   const seal = await resealing(world, written, shown, next.applied)
   const changes = patchOf(live, next)
@@ -345,7 +326,7 @@ async function update(
     ],
   }
   if (Object.keys(changes).length === 0) return { ...found, apply: undefined }
-  const order = { name: inSite(vm.site, vm.id), changes, ifDigest: record && digestOf(live) }
+  const order = { name: inSite(vm.site, vm.id), changes, ifDigest: digestOf(live) }
   const tryOut = (rehearsal?: Rehearsal) =>
     dryRun(world, written, () => askDry(session, 'vm.set', { ...order, dryRun: true }, ANSWER_MS, rehearsal))
   const tried = await tryOut()
@@ -387,12 +368,11 @@ async function resealing(
   world: World,
   { secrets, source, spec }: Written,
   { spec: live, vm }: Shown,
-  applied: NewSpec['applied'],
+  applied: NonNullable<NewSpec['applied']>,
 ): Promise<((isDry: boolean) => Promise<unknown>) | undefined> {
   const userData = spec.cloudInit?.userData ?? ''
   const names = secretNamesIn(userData)
-  if (applied === undefined || names.length === 0 || applied['secrets'] === live.applied?.['secrets'])
-    return undefined
+  if (names.length === 0 || applied['secrets'] === live.applied?.['secrets']) return undefined
   const to = { site: vm.site, project: live.project ?? 'default' }
   const envelope = await world.seal({ ...to, secrets, folder: source.folder, userData })
   const order = { name: inSite(vm.site, vm.id), secrets: names, envelope }

@@ -4,7 +4,7 @@ import { span } from '../../../protocols/amounts.ts'
 /** Formats a duration for a table: `340ms`, `12s`, `3m`, `5h`, `2d`. */
 export const humanDuration = (ms: number): string => span(ms, 'compact')
 
-/** Formats a range: `8 s to 21 s`. Without a range, which an older peer does not send, it formats the likely value. */
+/** Formats a range: `8 s to 21 s`. Without a range, it formats the likely value. */
 export const humanRange = (
   range: { readonly low: number; readonly high: number } | null | undefined,
   likely: number,

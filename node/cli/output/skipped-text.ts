@@ -10,7 +10,6 @@ export const SKIP_DAMAGED = {
 /** This exit status says that the command has done only a part of its work. */
 export const EXIT_PARTIAL = 7
 
-/** An older peer does not know `skipDamaged`, so it is sent only with --skip-damaged. */
 export const skipParams = (session: Session): { skipDamaged?: true } =>
   session.has('skipDamaged') ? { skipDamaged: true } : {}
 

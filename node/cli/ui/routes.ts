@@ -76,15 +76,15 @@ export function routesOf(session: Session, runs: Runs): Hono {
 
 /** @throws GodwitError if a list cannot be read. The page then keeps its last state, and says how old that is. */
 async function readLive(session: Session): Promise<Live> {
-  const [{ asOf, value: status }, sites, peers, vms, jobs, links = [], fleets = []] = await Promise.all([
+  const [{ asOf, value: status }, sites, peers, vms, jobs, links = [], fleets] = await Promise.all([
     session.ask('status', {}),
     session.get('site.list'),
     session.get('peer.list'),
     session.get('vm.list'),
     session.get('job.list'),
-    // An operator of one site or project may not read the links, and an older peer has no fleets.
-    unless(['NOT_ALLOWED', 'UNSUPPORTED'], session.get('links')),
-    unless(['UNSUPPORTED'], session.get('fleet.list')),
+    // An operator of one site or project may not read the links.
+    unless(['NOT_ALLOWED'], session.get('links')),
+    session.get('fleet.list'),
   ])
   return liveOf({ status, sites, peers, vms, jobs, links, fleets }, Date.parse(asOf))
 }

@@ -78,7 +78,7 @@ export class BackupGenerations {
     const read = yield* suspend<Outcome<Answer<'raft.read'>>>((resume) =>
       rpc.call(peer, 'raft.read', { group: name }, resume, { timeoutMs: REQUEST_MS }),
     )
-    if (read.ok && !isOver()) group.giveWay(read.value.generation ?? 0)
+    if (read.ok && !isOver()) group.giveWay(read.value.generation)
     if (read.ok || !NOT_LED.has(read.failure.code)) return
     const question = { group: name, without: transport.self }
     const answer = yield* suspend<Outcome<Answer<'raft.electable'>>>((resume) =>

@@ -8,7 +8,6 @@ import { failed, type Outcome } from '../../../protocols/outcome.ts'
 
 /** Matches the error about unknown options, as every release words it. */
 const UNKNOWN_OPTIONS = /unrecognized keys?: (.+)$/
-const OLDER_CARDS = /nics\.\d+\.kind: .*"bridge"$/
 
 type Request = { readonly method: string; readonly params: object; readonly timeoutMs: number }
 
@@ -25,7 +24,7 @@ type Client<Answer> = {
  */
 export async function askOlder<Answer>(
   client: Client<Answer>,
-  { method, params: asked, timeoutMs }: Request,
+  { method, params, timeoutMs }: Request,
   refused: Failure,
 ): Promise<Outcome<Answer> | undefined> {
   const isOlder = `on ${client.hello.peer}, which runs an older godwit until it restarts,`
@@ -35,16 +34,14 @@ export async function askOlder<Answer>(
     const isKnown = (await operations()).isMethod(method)
     return failed({ code: 'UNSUPPORTED', what: isKnown ? `${method} ${isOlder}` : `the method ${method}` })
   }
-  if (refused.code === 'USAGE' && OLDER_CARDS.test(refused.why))
-    return failed({ code: 'UNSUPPORTED', what: `a NIC of this kind ${isOlder}` })
   const options = unknownOptions(refused)
   if (options === undefined) return undefined
-  // An older peer imports an image of the catalog without remembering its defaults.
-  const { cloud: _, ...params } = asked as { cloud?: unknown }
   const { isMethod, OPERATIONS } = await operations()
   const { omitDefaults } = await import('../../vm/defaults.ts')
   const lean = isMethod(method) ? omitDefaults(OPERATIONS[method].params, params) : params
-  const outcome = isDeepStrictEqual(lean, asked) ? failed(refused) : await client.ask(method, lean, timeoutMs)
+  const outcome = isDeepStrictEqual(lean, params)
+    ? failed(refused)
+    : await client.ask(method, lean, timeoutMs)
   const typed = outcome.ok ? undefined : unknownOptions(outcome.failure)
   if (typed === undefined) return outcome
   return failed({ code: 'UNSUPPORTED', what: `${method} with ${typed} ${isOlder}` })
@@ -52,10 +49,3 @@ export async function askOlder<Answer>(
 
 const unknownOptions = (failure: Failure): string | undefined =>
   failure.code === 'USAGE' ? UNKNOWN_OPTIONS.exec(failure.why)?.[1]?.replaceAll('"', '') : undefined
-
-/**
- * Returns whether an error is an older peer's refusal of a parameter that it does not know. Only the error's sentence
- * names the parameter.
- */
-export const refusesParameter = (message: string, parameter: 'applied' | 'ifDigest'): boolean =>
-  message.includes(parameter)

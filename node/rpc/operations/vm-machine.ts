@@ -106,7 +106,7 @@ export const VM_MACHINE = {
     params: nothing,
     answer: z.object({
       abilities: abilities.optional(),
-      latest: z.number().optional().describe('the newest layout that all peers of the mesh know'),
+      latest: z.number().describe('the newest layout that all peers of the mesh know'),
     }),
     kind: 'host-abilities',
     changes: false,

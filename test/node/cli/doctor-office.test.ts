@@ -26,8 +26,7 @@ test('an office that has both is in order', (t) => {
   t.deepEqual(judged({ peers, recoveryKey: 'SHA256:x' }), ['ok', 'ok'])
 })
 
-test('a shop, two trusted sites and an older peer are advised no key', (t) => {
+test('a shop and two trusted sites are advised no key', (t) => {
   t.deepEqual(judged({ ownSite: 'shop' }), ['skipped'])
   t.deepEqual(judged({ sites: CHAIN.sites.map(({ name }) => ({ name, peers: 1 })) }), ['skipped'])
-  t.notRegex(judged({ recoveryKey: undefined }).join(), /recovery-key/)
 })

@@ -304,12 +304,9 @@ test('vm move passes its checks on', async (t) => {
   await peer.end()
 })
 
-test('job list names the peers that did not answer, and asks an older peer for its site', async (t) => {
+test('job list names the peers that did not answer', async (t) => {
   const peer = await served({
-    'job.list-all': (_: unknown, call: number) =>
-      call === 1
-        ? ok({ jobs: [done], missing: ['heron'], omitted: 0 })
-        : refusing({ code: 'UNSUPPORTED', what: 'job.list-all' })(),
+    'job.list-all': { jobs: [done], missing: ['heron'], omitted: 0 },
   })
   const listed = async (): Promise<unknown> =>
     JSON.parse((await type(peer, ['job', 'list', '--json'])).stdout)
@@ -318,7 +315,6 @@ test('job list names the peers that did not answer, and asks an older peer for i
     items: [done],
     warnings: ['jobs may be missing; not heard from: heron'],
   })
-  t.like(await listed(), { kind: 'job', items: [jobView] })
   await peer.end()
 })
 

@@ -377,15 +377,12 @@ test('status begins with what is wrong and what to type, in a table only', async
     ),
   )
   t.regex((await type(peer, ['status', '-o', 'csv'])).stdout, /^peer,/)
-  const { problems, ...released } = statusView
-  const older = await served({ status: released })
-  t.regex((await type(older, ['status'])).stdout, /^peer: /)
-  await older.end()
-  const well = await served({ status: { ...released, cutOffFrom: [], problems: problems.slice(1) } })
+  const { problems } = statusView
+  const well = await served({ status: { ...statusView, cutOffFrom: [], problems: problems.slice(1) } })
   t.regex((await type(well, ['status'])).stdout, /^All is well\.\n\nharbour\/crane sees /)
   await well.end()
   const young = await served({
-    status: { ...released, cutOffFrom: ['hill'], problems: [], stale: true, ageMs: 4_000 },
+    status: { ...statusView, cutOffFrom: ['hill'], problems: [], stale: true, ageMs: 4_000 },
   })
   const said = await type(young, ['status'])
   t.regex(said.stdout, /^No problem is known, but no peer of hill answers so far/)

@@ -40,15 +40,6 @@ test('raft health does not offer an empty copy for a recovery', async (t) => {
   t.regex(said.err, /has the log: crane or mast$/m)
 })
 
-test('raft health shows the members of an older peer, which cannot ask the copies', async (t) => {
-  const older = refusing({ code: 'USAGE', why: 'raft.health: unrecognized key: "askCopies"' })
-  const said = await type(t, ['raft', 'health'], {
-    'raft.health': (params: object) => ('askCopies' in params ? older() : { ok: true, value: health }),
-  })
-  t.is(said.exit, 0)
-  t.regex(said.out, /^PEER .*\ncrane /)
-})
-
 test('raft health without a quorum is one line on stderr with -o json', async (t) => {
   const said = await type(t, ['raft', 'health', '--group', 'mesh', '-o', 'json'], { 'raft.health': silent })
   t.is(said.exit, 4)

@@ -4,7 +4,7 @@ import { askWith } from '../../../node/api/scopes/gate.ts'
 import type { Node } from '../../../node/compose.ts'
 import { type Answer, type Given, type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import type { PeerRequests } from '../../../node/api/peer-requests.ts'
-import { failed, must, type Outcome } from '../../../protocols/outcome.ts'
+import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { simulated } from '../../pairs/simulated.ts'
 
 type Stage = Parameters<Parameters<typeof simulated>[0]>[0]
@@ -137,37 +137,31 @@ test('fleet.rollback publishes once, and only what the operator could publish', 
     t.like(await stage.ask(AT, 'fleet.rollback', order), { failure: { code: 'FLEET_CHANGED' } })
   }))
 
-for (const older of ['no site', 'harbour', 'hill'])
-  test(`the commands do the same with older peers at ${older}`, (t) =>
-    simulated(async (stage) => {
-      const { apply, type } = deskOf(t, stage)
-      const answered = new Set<string>()
-      for (const { node, terms } of stage.cluster.hosts) {
-        const rpc = node?.context.rpc as PeerRequests
-        const answer = rpc.answer.bind(rpc)
-        rpc.answer = (method, params, done, hops) => {
-          if (NEW.includes(method) && terms.name.startsWith(older))
-            return done(failed({ code: 'UNSUPPORTED', what: method }))
-          if (NEW.includes(method)) answered.add(method)
-          answer(method, params, done, hops)
-        }
+test('the commands use the operations of the peer', (t) =>
+  simulated(async (stage) => {
+    const { apply, type } = deskOf(t, stage)
+    const answered = new Set<string>()
+    for (const { node } of stage.cluster.hosts) {
+      const rpc = node?.context.rpc as PeerRequests
+      const answer = rpc.answer.bind(rpc)
+      rpc.answer = (method, params, done, hops) => {
+        if (NEW.includes(method)) answered.add(method)
+        answer(method, params, done, hops)
       }
-      await type('vm create till --site hill --image guest --yes')
-      t.regex(await type(`vm protect ${name} --every 3h`), /3h/)
-      await type(`vm backup ${name} --to /nas --plain`)
-      t.like(JSON.parse(await type(`backup restore /nas ${name} --json -q --yes`)), {
-        item: { kind: 'restore' },
-      })
-      t.regex(await type(`vm backup ${name} --to /nas --every 1d`), /till +\/nas/)
-      await type(`vm backup ${name} --to /nas --off --yes`)
-      t.regex(
-        await type(`vm backup ${name} --to /nas --off --yes`, 2),
-        /no regular backups.*show hill\/till/s,
-      )
-      await apply('1s')
-      await apply('2s')
-      t.regex(await type('fleet rollback kiosk --wait'), /^published revision 1 as revision 3/)
-      await apply('1h', { cpus: 2 }, '')
-      t.regex(await type('fleet rollback kiosk'), /^revision 4 was withdrawn/)
-      t.deepEqual([...answered].sort(), older === 'harbour' ? [] : NEW)
-    }))
+    }
+    await type('vm create till --site hill --image guest --yes')
+    t.regex(await type(`vm protect ${name} --every 3h`), /3h/)
+    await type(`vm backup ${name} --to /nas --plain`)
+    t.like(JSON.parse(await type(`backup restore /nas ${name} --json -q --yes`)), {
+      item: { kind: 'restore' },
+    })
+    t.regex(await type(`vm backup ${name} --to /nas --every 1d`), /till +\/nas/)
+    await type(`vm backup ${name} --to /nas --off --yes`)
+    t.regex(await type(`vm backup ${name} --to /nas --off --yes`, 2), /no regular backups.*show hill\/till/s)
+    await apply('1s')
+    await apply('2s')
+    t.regex(await type('fleet rollback kiosk --wait'), /^published revision 1 as revision 3/)
+    await apply('1h', { cpus: 2 }, '')
+    t.regex(await type('fleet rollback kiosk'), /^revision 4 was withdrawn/)
+    t.deepEqual([...answered].sort(), NEW)
+  }))

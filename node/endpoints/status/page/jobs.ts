@@ -81,10 +81,7 @@ const track = (job: Job): Markup =>
     <path class="${job.waitsFor ? 'waits' : 'done'}" d="M0 6H${percentOfBar(job)}" stroke-width="8" />
   </svg>`
 
-/**
- * Formats a move's expected downtime, or returns an empty string if it is unknown. An older peer reports a single value
- * instead of a range.
- */
+/** Formats a move's expected downtime, or returns an empty string if it is unknown. */
 export const downtime = ({ expectedStandstillMs: ms, standstillRangeMs: range }: Job): string =>
   range ? `${short(range.low)} to ${short(range.high)}` : typeof ms === 'number' ? `about ${short(ms)}` : ''
 

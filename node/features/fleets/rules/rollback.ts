@@ -1,6 +1,6 @@
 /**
- * Decides what a fleet rollback does. The command line applies these rules too: for its confirmation prompt, to sign
- * the revision, and when it talks to a peer of an older release.
+ * Decides what a fleet rollback does. The command line applies these rules too: for its confirmation prompt, and to
+ * sign the revision.
  */
 import { refuse } from '../../../../protocols/outcome.ts'
 import type { RevisionView } from '../../../rpc/operations/rollouts.ts'
