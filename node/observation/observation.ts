@@ -328,7 +328,7 @@ export class Observation {
     // The last sample of a silent host says only what ran before it fell silent.
     if (this.liveness.silent.has(host)) return undefined
     const sampled = this.sample(host)?.sample
-    return sampled && (sampled.vmsRunning ?? sampled.vms.filter(({ state }) => state === 'running').length)
+    return sampled?.vmsRunning
   }
 
   /** Returns the VMs that gossip leaves out. `source` is a host of this site, or another site. */

@@ -93,7 +93,7 @@ const arriving = {
     .max(2 ** 52)
     .optional(),
 }
-export const foundImage = z.object({
+const foundImage = z.object({
   image: imageId,
   name: z.string(),
   bytes: z.number(),

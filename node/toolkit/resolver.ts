@@ -179,7 +179,7 @@ export function* checkNoTwinRuns(
 function twinsIn(context: Context, { answer, site }: Reply, vm: VmId): Twin[] {
   if (answer === undefined) return []
   if (answer.twins !== undefined) return answer.twins.map((each) => locatedAt(site, each))
-  // A peer of an older release answers only for the exact VM id, so the VM's twins (its forks and restored backups)
+  // A peer of release 0.3.0 answers only for the exact VM id, so the VM's twins (its forks and restored backups)
   // come from the last report of that peer's site.
   const reported = reportedVms(context).filter(
     ({ id, siteId }) => siteId === site.id && id !== vm && isSameMachine(id, vm),
@@ -201,13 +201,7 @@ const askSites = (context: Context, sites: readonly Site[], name: string, waitMs
 
 function* askForVm(context: Context, site: Site, name: string): Routine<Reply['answer']> {
   const outcome = yield* attempt(askSite(context, site, 'vm.find', { name }, { timeoutMs: SEARCH_MS }))
-  if (outcome.ok) return outcome.value
-  if (outcome.failure.code !== 'UNSUPPORTED') return undefined
-  // The earliest releases lack `vm.find`. Such a peer is connected, so its site's report is recent enough to use
-  // instead.
-  const reported = reportedVms(context).filter(({ siteId }) => siteId === site.id)
-  const found = find('vm', name, reported, '')
-  return found.ok ? { vm: found.value } : {}
+  return outcome.ok ? outcome.value : undefined
 }
 
 const isInconclusive = ({ answer }: Reply): boolean =>

@@ -57,7 +57,7 @@ export class GuestStream {
   used(bytes: number): void {
     this.#unreported += bytes
     if (this.#unreported < GUEST_WINDOW_BYTES / 4) return
-    // A sender of release 0.2.0 may exceed the window by one frame, but no acknowledgement may cover more than the window.
+    // A faulty sender may exceed the window, but no acknowledgement may cover more than the window.
     while (this.#unreported > 0) {
       const part = Math.min(this.#unreported, GUEST_WINDOW_BYTES)
       this.#unreported -= part
@@ -98,8 +98,7 @@ export class GuestStream {
   #pump(): void {
     for (;;) {
       const [next] = this.#waiting
-      // A frame waits until all of it fits, because a peer of release 0.2.0 exits if it has to acknowledge more than the
-      // window.
+      // A frame waits until all of it fits, because no acknowledgement may cover more than the window.
       if (next === undefined || this.#inFlight + next.bytes.length > GUEST_WINDOW_BYTES) break
       this.#waiting.shift()
       this.#inFlight += next.bytes.length

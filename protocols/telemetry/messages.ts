@@ -417,7 +417,7 @@ export const sample = codec(
     /** Whether the peer can send alerts, and so may be chosen to send the alerts of its site. */
     alerts: optional(boolean),
     vmsTotal: integer(0, 65_536),
-    /** The number of running VMs. The first release omits it. */
+    /** The number of running VMs. */
     vmsRunning: optional(integer(0, 65_536)),
     vms: looseList(sampledVm, SAMPLE_VMS_MAX),
     /** Summaries of jobs as JSON, in the form of node/rpc/views.ts; the newest first. */

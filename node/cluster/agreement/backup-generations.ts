@@ -84,10 +84,7 @@ export class BackupGenerations {
     const answer = yield* suspend<Outcome<Answer<'raft.electable'>>>((resume) =>
       rpc.call(peer, 'raft.electable', question, resume, { timeoutMs: REQUEST_MS }),
     )
-    // A peer of an older release does not know `raft.electable`. Its answer that there is no leader is then taken as
-    // enough.
-    const isElectable = answer.ok ? answer.value.electable : answer.failure.code !== 'UNSUPPORTED'
-    if (!isElectable && !isOver()) this.#settled.add(name)
+    if (answer.ok && !answer.value.electable && !isOver()) this.#settled.add(name)
   }
 }
 

@@ -108,8 +108,7 @@ function* captureAtHost(context: Context, job: Job, vm: VmId, freeze: boolean): 
 
 function* followCapture(context: Context, job: Job, host: PeerId, vm: VmId, freeze: boolean): Routine<Point> {
   const { clock } = context.ports
-  // `freeze` is sent only when it is false, because hosts of older releases do not know that parameter.
-  const params = { name: vm, ...(!freeze && { freeze }) }
+  const params = { name: vm, freeze }
   const capturing = yield* spawn(ask(context, host, 'backup.capture', params, { timeoutMs: CAPTURE_MS }))
   for (let heardMs = clock.nowMs(); ;) {
     const made = yield* capturing.outcomeWithin(LOOK_MS)

@@ -2,9 +2,9 @@
  * Recreates a VM that is gone, from a backup that restore.ts has read. The new VM is a twin of the original, which
  * means that it has the same machine identity (node/vm/twins.ts).
  */
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { refuseIf } from '../../../protocols/outcome.ts'
 import { type Point, wasOff } from '../../../protocols/points.ts'
-import { attempt, type Routine } from '../../base/routine.ts'
+import type { Routine } from '../../base/routine.ts'
 import { macOf } from '../../vm/mac.ts'
 import { networkConfig } from '../../drivers/network/network-config.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -31,19 +31,15 @@ export function* reviveAt(
   job: Job,
   point: Point,
   site: Site,
-  { ifGone, start = !wasOff(point), to }: Params<'backup.restore'>,
+  { start = !wasOff(point) }: Params<'backup.restore'>,
 ): Routine<JobResult> {
   const { identity } = context.config
   if (site.id === identity.site) return yield* reviveHere(context, job, point, start)
   job.phase('starting')
   const order = { holder: identity.peer, point, start }
   const check = `godwit vm show ${site.name}/${point.name}`
-  const started = yield* attempt(askSite(context, site, 'backup.revive', order, { check }))
-  if (started.ok) return yield* awaitJob(context, job, started.value.peer, started.value.job)
-  if (started.failure.code !== 'UNSUPPORTED' || to !== undefined || ifGone) refuse(started.failure)
-  // Peers of older releases cannot recreate the VM at their site. A single VM is then restored at this site, as those
-  // releases do, and can be moved later.
-  return yield* reviveHere(context, job, point, start)
+  const started = yield* askSite(context, site, 'backup.revive', order, { check })
+  return yield* awaitJob(context, job, started.peer, started.job)
 }
 
 export const BACKUP_REVIVAL = {

@@ -47,7 +47,7 @@ export function* withoutUnableHosts(
     const answer = yield* attempt(
       ask(context, chosen, 'failover.start-check', question, { timeoutMs: ASK_MS }),
     )
-    // A host that sleeps, or has an older version, is judged by what it has published.
+    // A host that sleeps is judged by what it has published.
     if (!answer.ok || answer.value.lacks === undefined) break
     const reason = cannotStart(because(answer.value.cause ?? 'other', answer.value.lacks))
     hosts = hosts.map((host) => (host.id === chosen ? { ...host, available: false, ...reason } : host))

@@ -118,7 +118,7 @@ function asHeldNow({ points }: Context, what: What): What {
 
 /**
  * Asks the VM's host to fetch a recovery point, in the same way as snapshots follow a moved VM
- * (node/features/points/host/following.ts). This also works if that host is at another site or runs an older release.
+ * (node/features/points/host/following.ts). This also works if that host is at another site.
  */
 function* sendAfterVm(context: Context, { id, vm }: Point, goesOn: () => boolean): Routine<boolean> {
   const { config, points, ports } = context

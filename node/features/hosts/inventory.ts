@@ -6,7 +6,6 @@
  */
 import { LAST_COPIES } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { must } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, within } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { VmView } from '../../rpc/views.ts'
@@ -108,18 +107,14 @@ function* readSiteLog(context: Context, peer: FoundPeer): Routine<Answer<'peer.l
   return { ...byLog(context, peer.id), isCurrent: read.ok }
 }
 
-/**
- * Asks a peer for the data that only it stores. Returns `undefined` if the peer is unreachable, or runs an older
- * release that cannot answer.
- */
+/** Asks a peer for the data that only it stores. Returns `undefined` if the peer is unreachable. */
 export function* findStored(
   context: Context,
   peer: PeerId,
   params: Params<'peer.stores'>,
 ): Routine<Answer<'peer.stores'> | undefined> {
   if (peer !== context.config.identity.peer && !context.observation.liveness.reaches(peer)) return undefined
-  const stored = yield* attempt(ask(context, peer, 'peer.stores', params, { timeoutMs: STORED_MS }))
-  return !stored.ok && stored.failure.code === 'UNSUPPORTED' ? undefined : must(stored)
+  return yield* ask(context, peer, 'peer.stores', params, { timeoutMs: STORED_MS })
 }
 
 function byLog(context: Context, host: PeerId): Answer<'peer.lives'> {

@@ -10,7 +10,6 @@ import type { ContainerImage } from '../../../storage/images/container-settings.
 import { attempt, firstOf, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
-import { foundImage } from '../../rpc/peer-questions.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
 import { type MeshPin, pinsOf } from '../../state/mesh-pins.ts'
 import { peersOfSite } from '../../state/mesh.ts'
@@ -147,15 +146,8 @@ function* searchSite(context: Context, site: string, name: string): Routine<Entr
 }
 
 function* searchPeer(context: Context, peer: PeerId, name: string): Routine<Entries> {
-  const terms = { timeoutMs: ANSWER_MS }
-  const found = yield* attempt(ask(context, peer, 'image.find', { name }, terms))
-  if (found.ok) return found.value
-  if (found.failure.code !== 'UNSUPPORTED') return undefined
-  // Peers of older versions know `image.show` only.
-  const shown = yield* attempt(ask(context, peer, 'image.show', { name }, terms))
-  if (!shown.ok) return shown.failure.code === 'NOT_FOUND' ? [] : undefined
-  const { data } = foundImage.safeParse({ ...shown.value, image: shown.value.id })
-  return data && [data]
+  const found = yield* attempt(ask(context, peer, 'image.find', { name }, { timeoutMs: ANSWER_MS }))
+  return found.ok ? found.value : undefined
 }
 
 const foundAt =

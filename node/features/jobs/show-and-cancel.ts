@@ -109,8 +109,7 @@ function* atJob(context: Context, call: Call<{ name: string }>): Routine<JobView
   const fullName = site === undefined ? undefined : `${site}/${typed}`
   const { absent, asked, silence } = yield* passToEach(context, function* (peer) {
     if (fullName === undefined) return yield* passTo(context, peer, call)
-    // The peer's job is checked before the request is forwarded. That peer may resolve the name to another VM, and a
-    // peer of an older release ignores the site in the name.
+    // The peer's job is checked before the request is forwarded, because that peer may resolve the name to another VM.
     const job = yield* ask(context, peer, 'job.show', { name: fullName })
     if (!isMeant(job)) refuse({ code: 'NOT_FOUND', what: 'job', name })
     return call.method === 'job.show' ? answerWith(job) : yield* passTo(context, peer, call)

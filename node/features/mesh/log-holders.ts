@@ -33,8 +33,7 @@ export const LOG_HOLDERS = {
 
 /**
  * Returns the peers that store a group's log, the peer with the newest log first. Among equal logs a host of the
- * group's site comes first. The order is the same on every peer. A peer of an older release does not know the request,
- * and counts as silent.
+ * group's site comes first. The order is the same on every peer.
  */
 export function* findHolders(
   context: Context,

@@ -53,7 +53,7 @@ export const RAFT = {
   *'raft.health'(context, call) {
     const { hops, params } = call
     const group = params.group === 'site' ? context.agreement.siteGroup : params.group
-    // `askCopies` is not forwarded, because a peer of an older release would refuse it.
+    // `askCopies` is not forwarded, because this peer asks the copies itself.
     const health = yield* attempt(answerOf(readHealth(context, { ...call, params: { group: params.group } })))
     const isUnknown = health.ok ? health.value.length === 0 : health.failure.code === 'PEER_UNREACHABLE'
     if (hops > 0 || group === MESH_GROUP) return must(health)
@@ -160,7 +160,7 @@ function* readHealth(context: Context, call: GroupCall): Routine<HealthView[]> {
 
 /**
  * Asks the holder of each log copy for its progress. A copy pulls its entries, so the leader does not know how far it
- * is. The progress stays unknown if the holder does not answer, for example because it runs an older release.
+ * is. The progress stays unknown if the holder does not answer.
  */
 function withProgressOfCopies(context: Context, members: readonly HealthView[]): Routine<HealthView[]> {
   const lastIndex = members.find(({ role }) => role === 'leader')?.match ?? 0

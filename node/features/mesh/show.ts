@@ -177,19 +177,11 @@ function showDisk(
 
 type DigestedHost = NonNullable<Digest['hosts']>[number] & { readonly ageMs: number; readonly stale: boolean }
 
-/**
- * Returns the entry for one peer in another site's digest. Digests of the first release list no hosts, so their totals
- * are used if the site has a single peer.
- */
-function digested({ agreement, observation }: Context, id: PeerId, site: string): DigestedHost | undefined {
+/** Returns the entry for one peer in another site's digest. */
+function digested({ observation }: Context, id: PeerId, site: string): DigestedHost | undefined {
   const seen = observation.digest(site)
-  if (seen === undefined) return undefined
-  const { ageMs, stale } = seen
-  const { cpus, hosts, memoryMiB, vmsTotal } = seen.digest
-  const host = hosts?.find((each) => each.id === id)
-  if (host !== undefined) return { ...host, ageMs, stale }
-  const isAlone = hosts === undefined && peersOfSite(agreement.mesh.state, site).length === 1
-  return isAlone ? { id, driver: '', cpus, memoryMiB, vms: vmsTotal, ageMs, stale } : undefined
+  const host = seen?.digest.hosts?.find((each) => each.id === id)
+  return seen && host && { ...host, ageMs: seen.ageMs, stale: seen.stale }
 }
 
 export const showPeers = (context: Context): PeerView[] =>

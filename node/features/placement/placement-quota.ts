@@ -1,7 +1,6 @@
 /**
  * Checks the image quota of a host before a VM is placed there. The chosen host is asked whether it has space for the
- * images that it lacks; if not, the next host is chosen. A host that does not answer, or has an older version, is
- * accepted.
+ * images that it lacks; if not, the next host is chosen. A host that does not answer is accepted.
  */
 import { missingOf, type Missing } from '../../../migration/availability/missing-chunks.ts'
 import { describeFailure } from '../../../protocols/errors.ts'

@@ -180,16 +180,13 @@ function withLineages(points: readonly Found[]): Found[] {
   return whole
 }
 
-/**
- * Returns all matching recovery points that a peer holds, or `undefined` if it does not answer. A peer of an older
- * release holds no recovery points.
- */
+/** Returns all matching recovery points that a peer holds, or `undefined` if it does not answer. */
 function* readPages(context: Context, peer: PeerId, question: Question): Routine<Summary[] | undefined> {
   const points: Summary[] = []
   for (;;) {
     const after = points.at(-1)?.id ?? ''
     const page = yield* attempt(ask(context, peer, 'point.page', { ...question, after }))
-    if (!page.ok) return page.failure.code === 'UNSUPPORTED' ? [] : undefined
+    if (!page.ok) return undefined
     points.push(...page.value.points)
     if (!page.value.hasMore) return points
     if (points.length >= POINTS_LISTED_MAX || page.value.points.length === 0) return undefined

@@ -5,9 +5,9 @@
  */
 import { EARLY_STARTS, POINTS } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
-import { attempt, type Routine } from '../../base/routine.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { withBar } from '../../state/bars.ts'
 import type { SiteVm } from '../../state/site.ts'
@@ -116,16 +116,8 @@ export function* createFrom(
   }
   job.phase('starting')
   yield* recordProposal(context, job, isDrill ? 'drill' : 'disks', as, point)
-  const { id } = yield* withWake(context, function* () {
-    if (isTwin || isDrill) {
-      const purpose = isTwin ? { twinOf: point.vm } : { isDrill: true }
-      const created = yield* attempt(askHere(context, 'vm.create-from', { ...terms, ...purpose }))
-      // A leader of an older release refuses these keys, so the request is repeated without them. Such a leader gives
-      // a twin an ordinary id, and ignores the memory that hosts keep for themselves.
-      if (created.ok || created.failure.code !== 'UNSUPPORTED') return must(created)
-    }
-    return yield* askHere(context, 'vm.create-from', terms)
-  })
+  const purpose = isTwin ? { twinOf: point.vm } : isDrill && { isDrill }
+  const { id } = yield* withWake(context, () => askHere(context, 'vm.create-from', { ...terms, ...purpose }))
   const vm = yield* untilCreated(context, id, as)
   const on = uniqueNameOf(context, vm.host)
   const { barred } = spec

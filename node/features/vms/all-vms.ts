@@ -61,8 +61,6 @@ export const VM_LIST = {
     let length = 0
     for (const vm of listed) {
       const reported = reportedVm.parse(view(vm))
-      // `asleep` is sent as `paused`, because peers of older releases refuse a page with a state that they do not know.
-      if (reported.state === 'asleep') reported.state = 'paused'
       length += JSON.stringify(reported).length
       if (length > PAGE_LENGTH_MAX) break
       vms.push(reported)

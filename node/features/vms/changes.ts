@@ -102,7 +102,7 @@ export const VM_CHANGES = {
     return forwarded
   },
 
-  /** Changes a VM's protection rule. It uses `vm.set`, which a leader of an older release knows too. */
+  /** Changes a VM's protection rule. */
   *'vm.protect'(context, call) {
     const { id: name } = yield* atSite(context, call)
     const via = call.params.addBackup?.via

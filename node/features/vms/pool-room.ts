@@ -23,7 +23,7 @@ export function* checkPoolRoom({ ports }: Context, { id, name }: SiteVm, pool: s
 }
 
 /**
- * Asks the VM's host whether a pool has enough space. A host that does not answer or runs an older release causes no
+ * Asks the VM's host whether a pool has enough space. A host that does not answer causes no
  * refusal, because `vm restart` checks again.
  */
 export function* askForPoolRoom(context: Context, { host, id }: SiteVm, pool: string | undefined): Routine {

@@ -77,10 +77,7 @@ function* readPages(context: Context, site: Site): Routine<VolumeView[]> {
   const views: VolumeView[] = []
   for (;;) {
     const after = views.at(-1)?.name ?? ''
-    const answer = yield* attempt(askSite(context, site, 'volume.page', { after }, READ))
-    // A site with a peer of an older release cannot have volumes, so this is no error.
-    if (!answer.ok && answer.failure.code === 'UNSUPPORTED') return views
-    const page = must(answer)
+    const page = yield* askSite(context, site, 'volume.page', { after }, READ)
     views.push(...page.map((view) => ({ ...view, site: site.name })))
     if (page.length < VOLUMES_PAGE || views.length >= VOLUME_RECORDS_MAX) return views
   }

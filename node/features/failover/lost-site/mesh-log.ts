@@ -27,7 +27,7 @@ import { recoverWithout } from '../failover-site.ts'
 import type { Context } from '../context.ts'
 
 type Site = { readonly id: string; readonly name: string }
-/** What each peer outside the lost site has reported of the mesh's log. A silent or older peer has reported nothing. */
+/** What each peer outside the lost site has reported of the mesh's log. A silent peer has reported nothing. */
 export type MeshLogs = ReadonlyMap<PeerId, MeshLog | undefined>
 
 /** The time in which a recovered log elects its only voter and reaches this peer. Its leader announces it every 5 s. */

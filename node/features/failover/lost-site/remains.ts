@@ -56,7 +56,7 @@ export const REMAINS = {
 export const probeSite = (context: Context, site: string): Routine<string | undefined> =>
   firstOf(connectedOf(context, site), function* (peer: PeerId) {
     const probe = yield* attempt(ask(context, peer, 'host.abilities', {}, { timeoutMs: PROBE_MS }))
-    return probe.ok || probe.failure.code === 'UNSUPPORTED' ? uniqueNameOf(context, peer) : undefined
+    return probe.ok ? uniqueNameOf(context, peer) : undefined
   })
 
 /** About how long membership takes to notice that a site is gone. */

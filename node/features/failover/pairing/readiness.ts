@@ -64,8 +64,6 @@ export class Readiness {
         (told) => {
           this.#dueMs = clock.nowMs() + ASK_MS
           if (told.ok) this.#answers.set(standby, told.value)
-          // A standby of an older release cannot answer, so it is judged only by the abilities that it publishes.
-          else if (told.failure.code === 'UNSUPPORTED') this.#answers.set(standby, {})
         },
       )
     })

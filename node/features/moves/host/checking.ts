@@ -11,7 +11,7 @@ import type { Checks } from '../../../../protocols/move/messages.ts'
 import { judge, startWatch } from '../../../../migration/move/checks.ts'
 import type { Source } from '../../../../migration/move/source.ts'
 import { attempt, poll, type Routine, sleep } from '../../../base/routine.ts'
-import { TRY_MS, withoutCheck } from '../../../drivers/guest-access/checks.ts'
+import { TRY_MS } from '../../../drivers/guest-access/checks.ts'
 import type { Asked, RequestName } from '../../../rpc/operations.ts'
 import { ask } from '../../../toolkit/ask.ts'
 import { nameOfCheck } from '../../../vm/check-text.ts'
@@ -84,9 +84,7 @@ export class Checking {
     const now = checks.stays || stuck !== '' ? this.#host : deps.self
     const places = { host: nameOf(deps, this.#host), now: nameOf(deps, now), back: nameOf(deps, deps.self) }
     const check = nameOfCheck(bad.check, checks.list.indexOf(bad.check))
-    // The command is removed from the answer. A host of an older release repeats it there, and it may contain a
-    // password.
-    const why = withoutCheck(bad.why, bad.check)
+    const { why } = bad
     this.#finish({ code: 'CHECK_FAILED', vm: this.#move.name, check, why, ...places, stuck }, now)
   }
 

@@ -35,8 +35,7 @@ type Ports = Pick<CapturerPorts, 'use'> & {
 }
 
 /**
- * The interval at which a moved VM's snapshots are offered again while its new host is downloading, is unreachable, or
- * runs an older release.
+ * The interval at which a moved VM's snapshots are offered again while its new host is downloading or is unreachable.
  */
 const OFFER_MS = 60_000
 

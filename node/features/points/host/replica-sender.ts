@@ -382,12 +382,11 @@ export class ReplicaSender {
       const offer = { vm: stream.vm, host: this.#ports.self, ...form, ...terms }
       const answer = yield* attempt(ask(this.#ports, holder, 'replica.offer', offer, { timeoutMs: OFFER_MS }))
       if (this.#streams.get(stream.vm)?.includes(stream) !== true) return
-      const isOfEarlierVersion = !answer.ok && answer.failure.code === 'UNSUPPORTED'
       const refusal = answer.ok ? answer.value.refusesStep : undefined
-      if (form.step !== undefined && (isOfEarlierVersion || refusal !== undefined)) {
+      if (form.step !== undefined && refusal !== undefined) {
         // If the replica's holder also refuses the joined deltas of the recovery points that it has missed, it gets
         // whole images.
-        const from = form.step.after === point.step?.after ? refusal?.from : undefined
+        const from = form.step.after === point.step?.after ? refusal.from : undefined
         const next = yield* attempt(formFrom(sources, point, from, joined))
         if (!next.ok) return this.#fail(stream, next.failure, this.#ports.self)
         form = next.value
