@@ -80,7 +80,7 @@ async function importIso(session: Session, { name, typed }: Iso): Promise<string
     const end = await runImport(session, { name, path, replace: true }, needs)
     if ('job' in end) {
       image = end.job.result['image'] ?? name
-      session.note(summary(end.job).split('\n')[0] ?? '')
+      session.note(summary(end.job).trimEnd().split('\n').at(-1) ?? '')
     }
     return exitOf(end)
   }

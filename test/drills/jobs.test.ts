@@ -34,7 +34,7 @@ test('a drain goes on after kill -9 of its command and of its source, and a batc
   await mesh.up(crane)
   t.regex(
     must(await mesh.godwit(mast, ['job', 'watch', 'crane'], { limitMs: 180_000 })).out,
-    /^drained crane in/,
+    /^drained crane in/m,
   )
   const done = (await listed(mast)).filter(({ state }) => state === 'done')
   t.deepEqual(done.map(({ kind, subject }) => `${kind} ${subject}`).toSorted(), [

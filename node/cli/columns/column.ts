@@ -18,8 +18,6 @@ export type Column<T = never> = {
   readonly usual?: Cell
   /** The order in which columns are dropped when the terminal is too narrow, lowest number first. */
   readonly narrow?: number
-  /** An earlier name of the column, which --columns and --sort-by still accept. */
-  readonly formerly?: string
   /** A clearer name that a terminal shows above the column. --columns and --sort-by accept it too. */
   readonly title?: string
   /** Set if a terminal leaves the field out, because the command's last line has it. */
@@ -96,7 +94,6 @@ export const mark = (text: string, { stale }: { stale: boolean }): string =>
 /** The age of information that came from other peers. */
 export const seen = {
   key: 'seen',
-  formerly: 'age',
   value: ({ ageMs }: { ageMs: number }) => ageMs,
   /** An item that is stale with age 0 has never been reported. */
   text: ({ ageMs, stale }: { ageMs: number; stale?: boolean }) =>

@@ -1,4 +1,4 @@
-/** Formats a job that is done. A pipe gets the text of earlier releases, and a terminal gets one for people. */
+/** Formats a job that is done. The last line says what has happened. */
 import { humanBytes, span } from '../../../protocols/amounts.ts'
 import { clean } from '../../base/text.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
@@ -16,32 +16,30 @@ export function summary(job: JobView, isBrief = false): string {
     return clean(`moved ${job.subject} to ${to}; the logs say so, and its source has not reported figures\n`)
   if (leftAlone !== undefined)
     return clean(`left ${leftAlone} alone: it exists${warning ? `, but ${warning}` : ''}\n`)
-  return clean(`${(isBrief ? terminalLines(job) : pipedLines(job)).join('\n')}\n`)
+  return clean(`${linesOf(job, isBrief).join('\n')}\n`)
 }
 
-function pipedLines(job: JobView): string[] {
-  const headline = `${JOB_KINDS[job.kind].done} ${job.subject} in ${durationOf(job)}`
-  return [headline, ...figuresOf(job), ...fieldsOf(job).map(lineOf)]
-}
-
-/** A terminal gets no ids, and its last line says what has happened. */
-function terminalLines(job: JobView): string[] {
+/** A terminal gets local times and no ids. A pipe gets the ids, and times in ISO 8601. */
+function linesOf(job: JobView, isBrief: boolean): string[] {
   const { kind, result, subject } = job
   const isTelling = ([key, text]: Field): boolean =>
     text !== '' &&
-    !LONG_ID.test(text) &&
+    !(isBrief && LONG_ID.test(text)) &&
     !(key === 'to' && kind === 'move') &&
     !(key === 'name' && text === subject)
-  const fields = fieldsOf(job).filter(isTelling).map(inWords)
+  const fields = fieldsOf(job)
+    .filter(isTelling)
+    .map(inWords)
+    .map(([key, text]) => lineOf([key, isBrief ? withLocalTimes(text) : text]))
   const outcome = OUTCOMES[kind]?.(job) ?? `${JOB_KINDS[kind].done} ${subject}`
   const as = result['copy'] ? ` as ${result['copy']}` : ''
-  return [...figuresOf(job), ...fields.map(lineOf), `${outcome}${as} in ${durationOf(job)}`]
+  return [...figuresOf(job), ...fields, `${outcome}${as} in ${durationOf(job)}`]
 }
 
 /** Matches the id of an image, a VM or a peer. People use their names. */
 const LONG_ID = /^([0-9a-f]{64}|[0-9a-z]{8}-[0-9A-Z]{26}|12D3Koo\w+)$/
 
-/** What a terminal says of the kinds of jobs whose piped words are unclear or say too little. */
+/** The last line of the kinds of jobs for which `done` and the subject say too little. */
 const OUTCOMES: Readonly<Partial<Record<JobKind, (job: JobView) => string>>> = {
   move: ({ result: { to }, subject }) => `moved ${subject}${to ? ` to ${to}` : ''}`,
   'backup-prune': (job) => `${prunedText(job)} ${job.subject}`,
@@ -61,7 +59,7 @@ function prunedText({ result: { deleted, wouldDelete } }: JobView): string {
 function inWords([key, text]: Field): Field {
   // A move lists its checks by names such as `command 1`, and is done only if all of them have passed.
   if (key === 'checked') return ['passed', many(text.split(', ').length, 'check')]
-  return [key === 'place' ? 'repository' : humanKey(key).replace(/^vm /, ''), withLocalTimes(text)]
+  return [key === 'place' ? 'repository' : humanKey(key).replace(/^vm /, ''), text]
 }
 
 const durationOf = ({ endedAt, startedAt }: JobView): string =>

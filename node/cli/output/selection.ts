@@ -84,8 +84,7 @@ export function columnsOf(
 }
 
 const columnNamed = (view: View, name: string): Column | undefined =>
-  view.columns.find(({ key }) => key === name) ??
-  view.columns.find(({ formerly, title }) => formerly === name || title === name)
+  view.columns.find(({ key }) => key === name) ?? view.columns.find(({ title }) => title === name)
 
 const keysOf = (view: View): string => view.columns.map(({ key }) => key).join(', ')
 

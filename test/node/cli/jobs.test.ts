@@ -38,13 +38,12 @@ test('vm move shows its progress, and prints the result', async (t) => {
   t.is(said.exit, 0)
   t.is(
     said.stdout,
-    'moved web in 12.5 s\n' +
-      '  logical          256 MiB\n' +
+    '  logical          256 MiB\n' +
       '  new data          32 MiB\n' +
       '  compressed        30 MiB\n' +
       '  on the wire       31 MiB\n' +
       '  downtime           3.2 s\n' +
-      '  to            hill/heron\n',
+      'moved web to hill/heron in 12.5 s\n',
   )
   t.deepEqual(peer.peer.asked[0], {
     method: 'vm.move',
@@ -339,21 +338,21 @@ const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said:
     MOVE,
     looks(jobView, noJob, interrupted, jobView, done),
     0,
-    /goes on when it is back[^]*is reported again[^]*moved web in/,
+    /goes on when it is back[^]*is reported again[^]*moved web to \S+ in/,
   ],
   [
     'a move whose answers are late',
     MOVE,
     looks(jobView, late, late, late, late, done),
     0,
-    /No answer about job[^]*is reported again[^]*moved web in/,
+    /No answer about job[^]*is reported again[^]*moved web to \S+ in/,
   ],
   [
     'a move whose source does not answer for a while',
     MOVE,
     looks(jobView, refusing({ code: 'JOB_UNWATCHED', job: jobView.id, peer: 'crane', meanwhile: '' }), done),
     0,
-    /moved web in/,
+    /moved web to \S+ in/,
   ],
   [
     'a move that was taken meanwhile',

@@ -35,7 +35,7 @@ test('tables have these columns', async (t) => {
         'db     harbour   crane   failed (stale)   running      2   512 MiB   3d    61s ago   QEMU ended: no room\n',
     ],
     [
-      ['peer', 'ls', '-c', 'name,state,rtt,age'],
+      ['peer', 'ls', '-c', 'name,state,rtt,seen'],
       'NAME     STATE             RTT   SEEN\ncrane*   alive          0.0 ms   now\nheron    unreachable   41.3 ms   never (stale)\n',
     ],
     [['site', 'list', '-o', 'table,noheader'], 'harbour*   2 of 2   1 of 2   2 GiB   46.9 GiB   now\n'],

@@ -93,13 +93,10 @@ for (const shell of SHELLS) {
   })
 }
 
-test('a script of version 0.1.0, which lets bash expand words, is offered only what means nothing to it', (t) => {
-  const offered = (...words: string[]): string =>
-    spawnSync(process.execPath, [LAUNCHER, 'complete', '--', ...words], {
-      encoding: 'utf8',
-      cwd: home,
-      env: { GODWIT_DATA_DIR: home, HOME: home },
-    }).stdout
-  t.is(offered('vm', 'show', ''), 'db\t\n:4\n')
-  t.is(offered('vm', 'create', '-f', 'disks/'), 'disks/debian.img\t\n:4\n')
+test('a script that names no shell is offered nothing, because it may let bash expand words', (t) => {
+  const { stdout } = spawnSync(process.execPath, [LAUNCHER, 'complete', '--', 'vm', 'show', ''], {
+    encoding: 'utf8',
+    env: { GODWIT_DATA_DIR: home, HOME: home },
+  })
+  t.is(stdout, '')
 })

@@ -109,26 +109,23 @@ test('empty columns and internals are shown when they are asked for', async (t) 
 })
 
 test('backup prune ends with the number of deleted backups', (t) => {
-  const pruned = (result: Record<string, string>, isBrief = true): string =>
-    summary({ ...jobView, kind: 'backup-prune', subject: '/b', result }, isBrief)
+  const pruned = (result: Record<string, string>): string =>
+    summary({ ...jobView, kind: 'backup-prune', subject: '/b', result }, true)
   t.regex(pruned({ deleted: '2: a, b' }), /\ndeleted 2 backups from \/b in .*\n$/)
   t.regex(pruned({ deleted: 'none' }), /\ndeleted no backup from /)
   t.regex(pruned({ wouldDelete: '1: a' }), /\nfound 1 backup to delete from /)
-  t.regex(pruned({ deleted: 'none' }, false), /^went through /)
 })
 
 test('an import names its image only once', (t) => {
   const job = { ...jobView, kind: 'image-import', subject: 'router', result: { name: 'router' } } as const
   t.notRegex(summary(job, true), /name/)
-  t.regex(summary(job), /name +router/)
 })
 
 test('a restore under another name ends with the name of the new VM', (t) => {
-  const restored = (result: Record<string, string>, isBrief = true): string =>
-    summary({ ...jobView, kind: 'backup-restore', subject: 'web', result }, isBrief)
+  const restored = (result: Record<string, string>): string =>
+    summary({ ...jobView, kind: 'backup-restore', subject: 'web', result }, true)
   t.regex(restored({ copy: 'web-saved' }), /\nrestored web as web-saved in .*\n$/)
   t.regex(restored({}), /^restored web in /m)
-  t.regex(restored({ copy: 'web-saved' }, false), /^restored web in /)
 })
 
 test('vm show names the last backup of that VM, and not of a namesake', async (t) => {
@@ -175,13 +172,15 @@ test('a list that a command has emptied is not shown as none', async (t) => {
   t.is(screen, 'site hill has no witness at another site')
 })
 
-test('a job ends with a sentence at a terminal, and keeps its words in a pipe', (t) => {
+test('a job ends with a sentence, and a pipe also gets its ids', (t) => {
   const sleep = { ...jobView, kind: 'sleep', subject: 'heron', result: {} } as const
   t.regex(summary(sleep, true), /^put heron to sleep in /m)
-  t.regex(summary(sleep), /^put to sleep heron in /)
   const move = { ...jobView, result: { checked: 'command 1, tcp:22' } }
   t.regex(summary(move, true), /passed +2 checks\n/)
-  t.regex(summary(move), /checked +command 1, tcp:22\n/)
+  t.is(summary(move), summary(move, true))
+  const imported = { ...jobView, kind: 'image-import', result: { image: 'a'.repeat(64) } } as const
+  t.regex(summary(imported), /image +a{64}\n/)
+  t.notRegex(summary(imported, true), /a{64}/)
 })
 
 test('a piped status has the fields of every release', async (t) => {
