@@ -4,7 +4,6 @@ import test, { type ExecutionContext } from 'ava'
 import { counted, createGuest, importGuest, newest } from '../e2e/guests.ts'
 import { must, until } from '../e2e/support.ts'
 import { openSites, type Sites } from '../lab/sites.ts'
-import { FOURTH, launcherOf } from '../upgrade/released.ts'
 
 /** Offloading is off, so that the router sees packets of their real size. */
 async function openHole(t: ExecutionContext, more = ''): Promise<Sites> {
@@ -34,36 +33,31 @@ async function join(sites: Sites): Promise<string> {
 const doctor = async (sites: Sites, host: string): Promise<string> =>
   (await sites.mesh.godwit(sites.peer(host), ['doctor'])).out
 
-for (const isOlder of [false, true])
-  test.serial(
-    `the shop joins ${isOlder ? 'an office with 0.2.0' : 'the office'}, and a guest moves both ways`,
-    async (t) => {
-      const sites = await openHole(t)
-      const [tower, mast] = ['tower', 'mast'].map((name) => sites.peer(name))
-      if (tower === undefined || mast === undefined) return t.fail()
-      if (isOlder) tower.launcher = launcherOf(FOURTH)
-      t.regex(await join(sites), /drops large packets[^]*ip link set DEVICE mtu 1280/)
-      t.regex(await doctor(sites, 'mast'), /mtu +warning +the path to town\/tower drops large packets/)
-      if (!isOlder) t.regex(await doctor(sites, 'tower'), /mtu +warning +the path to hill\/mast/)
+test.serial('the shop joins the office, and a guest moves both ways', async (t) => {
+  const sites = await openHole(t)
+  const [tower, mast] = ['tower', 'mast'].map((name) => sites.peer(name))
+  if (tower === undefined || mast === undefined) return t.fail()
+  t.regex(await join(sites), /drops large packets[^]*ip link set DEVICE mtu 1280/)
+  t.regex(await doctor(sites, 'mast'), /mtu +warning +the path to town\/tower drops large packets/)
+  t.regex(await doctor(sites, 'tower'), /mtu +warning +the path to hill\/mast/)
 
-      await importGuest(sites.mesh, tower, 'guest', { randomMiB: 16 })
-      const { id } = await createGuest(sites.mesh, tower, 'till', 'guest')
-      for (const [from, to] of [
-        [tower, mast],
-        [mast, tower],
-      ] as const) {
-        const least = newest(from, id)
-        await sites.godwit(from.name, `vm move till --to ${to.site} --yes`)
-        await counted(to, id, least + 2)
-      }
+  await importGuest(sites.mesh, tower, 'guest', { randomMiB: 16 })
+  const { id } = await createGuest(sites.mesh, tower, 'till', 'guest')
+  for (const [from, to] of [
+    [tower, mast],
+    [mast, tower],
+  ] as const) {
+    const least = newest(from, id)
+    await sites.godwit(from.name, `vm move till --to ${to.site} --yes`)
+    await counted(to, id, least + 2)
+  }
 
-      // The advised setting helps.
-      await sites.machine('mast').sh('ip link set eth0 mtu 1280')
-      await sites.mesh.end(mast, 'SIGTERM')
-      await sites.mesh.up(mast)
-      await until('doctor to be content', async () => /mtu +ok/.test(await doctor(sites, 'mast')))
-    },
-  )
+  // The advised setting helps.
+  await sites.machine('mast').sh('ip link set eth0 mtu 1280')
+  await sites.mesh.end(mast, 'SIGTERM')
+  await sites.mesh.up(mast)
+  await until('doctor to be content', async () => /mtu +ok/.test(await doctor(sites, 'mast')))
+})
 
 test.serial('the same works over HTTPS, to a peer that listens on port 443 itself', async (t) => {
   const sites = await openHole(t, 'add rule ip lab through oifname wan0 tcp dport != 443 drop')

@@ -232,6 +232,12 @@ export class Mesh {
     await this.up(peer)
   }
 
+  /** Stops all peers, and starts this version on their folders, as an upgrade from before the last release goes. Guests run on. */
+  async upgradeAll(): Promise<void> {
+    await Promise.all(this.peers.map((peer) => this.end(peer, 'SIGTERM')))
+    await Promise.all(this.peers.map((peer) => this.upgrade(peer)))
+  }
+
   /** One command as an operator of that peer types it. */
   async godwit(peer: Peer, args: readonly string[], options: RunOptions = {}): Promise<Ran> {
     const { env, input, limitMs = COMMAND_MS, onStart } = options

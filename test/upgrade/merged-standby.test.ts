@@ -86,7 +86,7 @@ longSerial(
       merged('mail', 'manual', 'in-sync'),
     ])
 
-    for (const peer of [quay, buoy, crane]) await mesh.upgrade(peer)
+    await mesh.upgradeAll()
     await copyIs('web', 'armed')
     await copyIs('mail', 'in-sync')
 

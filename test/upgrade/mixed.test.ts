@@ -1,30 +1,33 @@
 /**
- * The first release and this version in one mesh, as real processes with real guests: each leads it, guests move both ways,
+ * The last release and this version in one mesh, as real processes with real guests: each leads it, guests move both ways,
  * every operation is asked by both kinds of peer about both kinds, and hosts are upgraded and rolled back while guests move.
  * `npm run test:upgrade`.
  */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { type Answer, type Method, OPERATIONS } from '../../node/rpc/operations.ts'
+import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { GroupView, JobView, PeerView, VmView } from '../../node/rpc/views.ts'
-import { FEATURE_LEVEL, FIRST_RELEASE_LEVEL } from '../../protocols/features.ts'
+import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import { counted, createGuest, finished, guestsOn, importGuest, newest, vmNamed } from '../e2e/guests.ts'
 import { LAUNCHER, Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { hasGuestfish } from '../../node/drivers/qemu/guestfish.ts'
 import { leastOf } from '../node/api/samples.ts'
-import { FIRST, FOURTH, launcherOf, released } from './released.ts'
+import { FIFTH, launcherOf, released } from './released.ts'
 import { exactKindOf } from '../../node/rpc/exact-names.ts'
 
 const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
 
 // Bad frames are logged at this level.
 process.env['GODWIT_LOG_LEVEL'] = 'debug'
-// The metrics are read at a feature level at which no viewer token can be made.
+// The metrics are read without a viewer token.
 process.env['GODWIT_HTTP_TOKENS'] = 'off'
 
+/** The feature level of the last release. */
+const RELEASED_LEVEL = 45
+
 type Version = 'older' | 'newer'
-const launcher = (version: Version): string => (version === 'older' ? launcherOf(FIRST) : LAUNCHER)
+const launcher = (version: Version): string => (version === 'older' ? launcherOf(FIFTH) : LAUNCHER)
 
 /** Peers that refuse each other's frames say so, in the log or in their metrics. */
 async function misunderstandings(mesh: Mesh): Promise<string[]> {
@@ -107,10 +110,10 @@ function questions(
       refused: ['NOT_FOUND', 'FEATURE_OFF'],
     },
     'spec.explain': { params: { spec: { name: 'none', memoryMiB: 32, disks: [{ sizeMiB: 1 }] } } },
-    'network.create': { params: { name: 'shop', subnet: '10.177.0.0/16' }, refused: ['FEATURE_OFF'] },
+    'network.create': { params: { name: 'shop', subnet: '10.177.0.0/16' }, refused: ['NAME_TAKEN'] },
     'network.check': { params: { from: 'none', to: 'nor', protocol: 'icmp' }, refused: ['NOT_FOUND'] },
     'policy.apply': { params: { policy: {} }, refused: ['FEATURE_OFF'] },
-    'policy.rollback': { params: {}, refused: ['FEATURE_OFF'] },
+    'policy.rollback': { params: {}, refused: ['USAGE'] },
     'site.limit': { params: {}, refused: ['FEATURE_OFF'] },
     'site.grant': { params: { grant: { kind: 'trust' } }, refused: ['FEATURE_OFF'] },
     'recovery-key.show': { params: {}, refused: ['NOT_FOUND'] },
@@ -222,7 +225,7 @@ function aboutNothing(method: Method): Asked {
 let n = 0
 
 async function askEverything(t: ExecutionContext, mesh: Mesh, vm: string, free: string): Promise<void> {
-  const first = (await import(join(released(FIRST), 'node/operations.ts'))) as { OPERATIONS: object }
+  const last = (await import(join(released(FIFTH), 'node/rpc/operations.ts'))) as { OPERATIONS: object }
   const faults: string[] = []
   for (const asked of mesh.peers)
     for (const { name: peer } of mesh.peers.filter((each) => each !== asked)) {
@@ -230,7 +233,7 @@ async function askEverything(t: ExecutionContext, mesh: Mesh, vm: string, free: 
       for (const method of Object.keys(OPERATIONS) as Method[]) {
         const { params, refused = [] } = all[method] ?? aboutNothing(method)
         const outcome = await mesh.try(asked, method, await withSite(mesh, asked, method, params))
-        const known = Object.hasOwn(first.OPERATIONS, method) ? refused : [...refused, 'UNSUPPORTED']
+        const known = Object.hasOwn(last.OPERATIONS, method) ? refused : [...refused, 'UNSUPPORTED']
         const isGood = outcome.ok || known.includes(outcome.failure.code)
         if (!isGood)
           faults.push(`${asked.name} ${method} ${JSON.stringify({ params, outcome }).slice(0, 500)}`)
@@ -319,7 +322,7 @@ long('a mesh waits for a peer that only follows its group, and admits none that 
   const { token } = await mesh.ask<{ token: string }>(first, 'token.create', { expiryMs: 600_000 })
   const { commit } = await meshOf(first)
   await until(`${last.name} to follow`, async () => (await meshOf(last)).applied >= commit)
-  t.like(await meshOf(last), { halted: '', level: FIRST_RELEASE_LEVEL })
+  t.like(await meshOf(last), { halted: '', level: RELEASED_LEVEL })
 
   await change(mesh, last, 'newer')
   await until('all features', async () => (await meshOf(last)).level === FEATURE_LEVEL)
@@ -384,28 +387,5 @@ long(
         ),
       )
     must(await mesh.godwit(quay, ['vm', 'stop', 'counter', '--kill']))
-  },
-)
-
-long(
-  'a site tells the downloads of a fleet although one of its hosts does not know that request',
-  async (t) => {
-    t.timeout(600_000)
-    const mesh = new Mesh()
-    t.teardown(() => mesh.close())
-    const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg', launcher: launcherOf(FOURTH) })
-    const quay = await mesh.peer('quay', 'harbour', { driver: 'tcg' })
-    await mesh.form(crane, quay)
-    await importGuest(mesh, crane, 'guest')
-    const file = join(mesh.folder, 'till.yml')
-    const vm = { memory: '32MiB', disks: [{ image: 'guest' }] }
-    writeFileSync(file, JSON.stringify({ fleet: 'till', sites: ['harbour'], vm, update: { bake: '1s' } }))
-    must(await mesh.godwit(quay, ['apply', '-f', file, '--yes', '--wait']))
-    const params = { name: 'till', site: 'harbour', downloads: true }
-    // The older peer refuses the parameter, so the console asks for downloads in a request of their own.
-    t.like(await mesh.try(crane, 'fleet.site', params), { failure: { code: 'USAGE' } })
-    const { downloads, revision } = await mesh.ask<Answer<'fleet.site'>>(quay, 'fleet.site', params)
-    t.deepEqual({ downloads, revision }, { downloads: [], revision: 1 })
-    t.deepEqual(await misunderstandings(mesh), [])
   },
 )

@@ -1,4 +1,4 @@
-/** Synchronous copies in a site that a released version has run, and beside one that it still runs. Real processes. `npm run test:upgrade`. */
+/** Synchronous copies in a site that a released version has run. Real processes. `npm run test:upgrade`. */
 import { createGuest, importGuest, vmNamed } from '../e2e/guests.ts'
 import { Mesh, must, until } from '../e2e/support.ts'
 import { launcherOf, SECOND } from './released.ts'
@@ -12,27 +12,18 @@ longSerial('a guest that a released version has started is armed after its next 
   const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg', launcher })
   const quay = await mesh.peer('quay', 'harbour', { driver: 'tcg', launcher })
   const buoy = await mesh.peer('buoy', 'harbour', { launcher })
-  const mast = await mesh.peer('mast', 'hill', { launcher })
-  await mesh.form(crane, quay, buoy, mast)
+  await mesh.form(crane, quay, buoy)
   await importGuest(mesh, crane, 'guest')
   await createGuest(mesh, crane, 'web', 'guest')
   const run = (line: string) => mesh.godwit(crane, [...line.split(' '), '--json'])
   const protect = 'vm protect web --rpo 0 --failover automatic --detach'
   const copy = async () => (await vmNamed(mesh, crane, 'web'))?.copy
 
-  for (const peer of [crane, quay]) await mesh.upgrade(peer)
-  for (const line of [protect, 'site protect --rpo 0', 'vm set web --health true'])
-    await until(`${line} to be refused`, async () => (await run(line)).err.includes('FEATURE_OFF'))
-
-  await mesh.upgrade(buoy)
+  await mesh.upgradeAll()
   await until('the new level', async () => (await run(protect)).code === 0)
   await until('its reason', async () => (await copy())?.why.includes('earlier version') === true)
   t.like(await copy(), { state: 'out-of-sync' })
 
   must(await run('vm restart web'))
   await until('the VM to be armed', async () => (await copy())?.state === 'armed')
-  must(await run('vm pause web'))
-  // A released peer of another site reads the digests that have the copy.
-  await until('the pause to show at mast', async () => (await vmNamed(mesh, mast, 'web'))?.state === 'paused')
-  t.like(await copy(), { state: 'armed' })
 })

@@ -1,15 +1,15 @@
 /**
- * A site of three real peers is upgraded from the first release, and from the newest one, while a VM runs on one of them.
+ * A site of three real peers is upgraded from the last release while a VM runs on one of them.
  * `godwit peer restart` is typed on several hosts at once, and one host is rolled back on the way. `npm run test:upgrade`.
  */
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import test, { type ExecutionContext } from 'ava'
+import test from 'ava'
 import type { GroupView, PeerView } from '../../node/rpc/views.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import { counted, createGuest, guestsOn, importGuest, newest } from '../e2e/guests.ts'
 import { LAUNCHER, Mesh, must, type Peer, until } from '../e2e/support.ts'
-import { FIFTH, FIRST, launcherOf } from './released.ts'
+import { FIFTH, launcherOf } from './released.ts'
 
 const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
 
@@ -38,74 +38,71 @@ async function installs(mesh: Mesh, peer: Peer, launcher: string): Promise<void>
   if (!ran.err.includes(`${peer.name} is back`)) throw new Error(ran.err)
 }
 
-for (const commit of [FIRST, FIFTH])
-  long(
-    `three impatient operators upgrade a site from ${commit}, and one rolls back: it always has a majority, and its VM runs on`,
-    (t) => upgradeFrom(t, commit),
-  )
+long(
+  'three impatient operators upgrade a site, and one rolls back: it always has a majority, and its VM runs on',
+  async (t) => {
+    t.timeout(900_000)
+    const mesh = new Mesh()
+    t.teardown(() => mesh.close())
+    const older = launcherOf(FIFTH)
+    const newer = LAUNCHER
+    const hosts: Peer[] = []
+    for (const name of ['crane', 'quay', 'heron'])
+      hosts.push(await mesh.peer(name, 'harbour', { driver: 'tcg', launcher: older }))
+    const [crane, quay, heron] = hosts as [Peer, Peer, Peer]
+    await mesh.form(...hosts)
+    await importGuest(mesh, crane, 'guest')
+    const vm = await createGuest(mesh, crane, 'counter', 'guest')
+    const host = hosts.find(({ name }) => name === vm.host) as Peer
+    const guests = await guestsOn(host)
+    t.is(guests.length, 1)
 
-async function upgradeFrom(t: ExecutionContext, commit: string): Promise<void> {
-  t.timeout(900_000)
-  const mesh = new Mesh()
-  t.teardown(() => mesh.close())
-  const older = launcherOf(commit)
-  const newer = LAUNCHER
-  const hosts: Peer[] = []
-  for (const name of ['crane', 'quay', 'heron'])
-    hosts.push(await mesh.peer(name, 'harbour', { driver: 'tcg', launcher: older }))
-  const [crane, quay, heron] = hosts as [Peer, Peer, Peer]
-  await mesh.form(...hosts)
-  await importGuest(mesh, crane, 'guest')
-  const vm = await createGuest(mesh, crane, 'counter', 'guest')
-  const host = hosts.find(({ name }) => name === vm.host) as Peer
-  const guests = await guestsOn(host)
-  t.is(guests.length, 1)
-
-  const groupsOf = async (peer: Peer): Promise<GroupView[]> => {
-    const answer = await mesh.try<GroupView[]>(peer, 'raft.list')
-    return answer.ok ? answer.value : []
-  }
-  const over = new AbortController()
-  const faults: string[] = []
-  const watching = (async () => {
-    while (!over.signal.aborted) {
-      const up = hosts.filter(({ process }) => process !== undefined)
-      if (up.length < 2) faults.push(`only ${up.map(({ name }) => name).join()} runs`)
-      for (const peer of up)
-        for (const { group, missing } of await groupsOf(peer))
-          if (missing.length > 0)
-            faults.push(`${peer.name}: ${group} has no majority without ${missing.join()}`)
-      await new Promise((resolve) => setTimeout(resolve, 200))
+    const groupsOf = async (peer: Peer): Promise<GroupView[]> => {
+      const answer = await mesh.try<GroupView[]>(peer, 'raft.list')
+      return answer.ok ? answer.value : []
     }
-  })()
-  const begin = performance.now()
-  const took = (what: string): void =>
-    t.log(`${what} after ${Math.round((performance.now() - begin) / 1_000)} s`)
-  try {
-    await Promise.all([installs(mesh, crane, newer), installs(mesh, quay, newer)])
-    took('two are upgraded')
-    await installs(mesh, quay, older)
-    took('one is rolled back')
-    await Promise.all([installs(mesh, quay, newer), installs(mesh, heron, newer)])
-    took('all are upgraded')
-  } finally {
-    over.abort()
-    await watching
-  }
-  t.deepEqual(faults, [])
-  t.deepEqual(await guestsOn(host), guests)
-  await counted(host, vm.id, newest(host, vm.id) + 1)
-  for (const peer of hosts) {
-    await until(`${peer.name} to have all features`, async () => {
-      const groups = await groupsOf(peer)
-      return (
-        groups.length > 0 && groups.every(({ halted, level }) => halted === '' && level === FEATURE_LEVEL)
+    const over = new AbortController()
+    const faults: string[] = []
+    const watching = (async () => {
+      while (!over.signal.aborted) {
+        const up = hosts.filter(({ process }) => process !== undefined)
+        if (up.length < 2) faults.push(`only ${up.map(({ name }) => name).join()} runs`)
+        for (const peer of up)
+          for (const { group, missing } of await groupsOf(peer))
+            if (missing.length > 0)
+              faults.push(`${peer.name}: ${group} has no majority without ${missing.join()}`)
+        await new Promise((resolve) => setTimeout(resolve, 200))
+      }
+    })()
+    const begin = performance.now()
+    const took = (what: string): void =>
+      t.log(`${what} after ${Math.round((performance.now() - begin) / 1_000)} s`)
+    try {
+      await Promise.all([installs(mesh, crane, newer), installs(mesh, quay, newer)])
+      took('two are upgraded')
+      await installs(mesh, quay, older)
+      took('one is rolled back')
+      await Promise.all([installs(mesh, quay, newer), installs(mesh, heron, newer)])
+      took('all are upgraded')
+    } finally {
+      over.abort()
+      await watching
+    }
+    t.deepEqual(faults, [])
+    t.deepEqual(await guestsOn(host), guests)
+    await counted(host, vm.id, newest(host, vm.id) + 1)
+    for (const peer of hosts) {
+      await until(`${peer.name} to have all features`, async () => {
+        const groups = await groupsOf(peer)
+        return (
+          groups.length > 0 && groups.every(({ halted, level }) => halted === '' && level === FEATURE_LEVEL)
+        )
+      })
+      const peers = await mesh.ask<PeerView[]>(peer, 'peer.list')
+      t.deepEqual(
+        peers.filter(({ draining }) => draining),
+        [],
       )
-    })
-    const peers = await mesh.ask<PeerView[]>(peer, 'peer.list')
-    t.deepEqual(
-      peers.filter(({ draining }) => draining),
-      [],
-    )
-  }
-}
+    }
+  },
+)

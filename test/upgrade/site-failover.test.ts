@@ -1,16 +1,17 @@
-/** Beside a peer of 0.2.0, `failover: site` is refused. The upgraded peer then holds the lease of the replica that it already has. Real processes. */
+/** The holder of a replica that a release has made arms its VM for the loss of its site. Real processes. */
 import { createGuest, importGuest, vmNamed } from '../e2e/guests.ts'
 import { Mesh, must, until } from '../e2e/support.ts'
 import { longSerial } from '../tier.ts'
 import { FIFTH, FOURTH, launcherOf } from './released.ts'
 
-longSerial('a VM is armed for the loss of its site once all peers are upgraded', async (t) => {
+longSerial('a VM whose replica 0.2.0 has made is armed after the upgrade', async (t) => {
   t.timeout(600_000)
   const mesh = new Mesh()
   t.teardown(() => mesh.close())
-  const old = await mesh.peer('old', 'hill', { driver: 'tcg', launcher: launcherOf(FOURTH) })
-  const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg' })
-  const buoy = await mesh.peer('buoy', 'vale', { driver: 'none' })
+  const launcher = launcherOf(FOURTH)
+  const old = await mesh.peer('old', 'hill', { driver: 'tcg', launcher })
+  const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg', launcher })
+  const buoy = await mesh.peer('buoy', 'vale', { driver: 'none', launcher })
   await mesh.form(old, crane, buoy)
   const type = (line: string) => mesh.godwit(crane, line.split(' '), { limitMs: 180_000 })
   await importGuest(mesh, crane, 'guest')
@@ -19,12 +20,7 @@ longSerial('a VM is armed for the loss of its site once all peers are upgraded',
   await until('a replica', async () => (await vmNamed(mesh, crane, 'web'))?.safeAt !== undefined, 120_000)
 
   const arm = 'vm protect web --failover site --detach'
-  const { code, err } = await type(arm)
-  t.not(code, 0)
-  t.regex(err, /cannot use failover between sites yet; one of its members runs an older godwit/)
-  t.is((await vmNamed(mesh, crane, 'web'))?.siteFailover, undefined)
-
-  await mesh.upgrade(old)
+  await mesh.upgradeAll()
   await until('the level to rise', async () => (await type(arm)).code === 0, 120_000)
   must(await type('wait web --for armed --timeout 2m'))
   t.like((await vmNamed(mesh, crane, 'web'))?.siteFailover, { state: 'armed', at: 'hill/old' })
