@@ -53,7 +53,7 @@ const layoutTwo = machineConfig({
   },
 })
 
-const later = (machine: 4 | 5): QemuMachine => ({
+const later = (machine: 3 | 4 | 5): QemuMachine => ({
   ...layoutTwo,
   spec: { ...layoutTwo.spec, machine, cpus: 2 },
 })
@@ -64,6 +64,7 @@ const golden: [name: string, machine: QemuMachine, paths: MachinePaths, driver: 
   ['least', machineConfig(), paths, 'tcg'],
   ['everything', everything, all, 'kvm'],
   ['layout-2', layoutTwo, all, 'kvm'],
+  ['layout-3', later(3), withTaps, 'kvm'],
   ['layout-4', later(4), withTaps, 'kvm'],
   ['layout-5', later(5), withTaps, 'kvm'],
 ]
