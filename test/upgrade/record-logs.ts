@@ -25,7 +25,7 @@ import {
   startOf,
 } from '../node/state/recorded-logs.ts'
 import { GENERATION, PEERS, randomCommand } from './random-commands.ts'
-import { FIRST, released } from './released.ts'
+import { FIRST, FOURTH, released, SECOND, THIRD } from './released.ts'
 
 const [commit = '', seeds = '40', root = released(commit)] = process.argv.slice(2)
 const load = async <T>(file: string): Promise<T> => (await import(join(root, file))) as T
@@ -40,10 +40,7 @@ const { scenarioNamed } = await load<{ scenarioNamed: typeof ScenarioNamed }>('s
 /** Copies, because `watch` replaces the `apply` of the originals. */
 const machines: Machines = { MESH: { ...MESH }, SITE: { ...SITE } }
 /** How many of the seeds each scenario gets. They are few, because an integration test applies every entry. */
-const SHARES =
-  commit === FIRST
-    ? { 'role/recover-from-minority': 0.025, restore: 0.025 }
-    : { split: 0.025, points: 0.025, failover: 0.05, volumes: 0.025, fleets: 0.025 }
+const SHARES = sharesOf(commit)
 /** What a host may commit in place of its capacity; each makes one check of capacity refuse. */
 const SMALL_HOSTS = [
   { memoryMiB: 600 },
@@ -62,6 +59,14 @@ const TRANSITIONS = ['vm-restore', 'vm-failover', 'pair-set', 'pair-take', 'vm-m
 
 let from = ''
 let seen: Log[] = []
+
+/** Releases differ in their scenarios. */
+function sharesOf(release: string): Readonly<Record<string, number>> {
+  if (release === FIRST) return { 'role/recover-from-minority': 0.025, restore: 0.025 }
+  if ([SECOND, THIRD, FOURTH].includes(release))
+    return { split: 0.025, points: 0.025, failover: 0.05, volumes: 0.025, fleets: 0.025 }
+  return { failover: 0.025, 'site-failover': 0.025, addresses: 0.025, fleets: 0.025, restore: 0.025 }
+}
 
 /** Notes what every member applies. A state that was changed in another way, as by a recovery, starts a new log. */
 function watch(group: keyof Machines, watched: Machines[keyof Machines]): void {
