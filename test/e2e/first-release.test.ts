@@ -1,5 +1,5 @@
 /**
- * Data folders that the first release left (test/upgrade/make-folders.ts) open whole: VMs, images to the byte, the pin. They lie on
+ * Data folders that the first release left open whole: VMs, images to the byte, the pin. They lie on
  * another machine, so each peer is replaced first, and the groups whose members have all moved are recovered.
  */
 import { execFileSync } from 'node:child_process'

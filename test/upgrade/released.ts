@@ -15,6 +15,7 @@ export const THIRD = '044629c0'
 export const FOURTH = '798a7055'
 /** Release 0.3.0. */
 export const FIFTH = '18e24806'
+export const RELEASES = [FIRST, SECOND, THIRD, FOURTH, FIFTH] as const
 
 const ROOT = join(import.meta.dirname, '../..')
 /** Hundreds of packages over a slow line. */
@@ -53,3 +54,7 @@ export function debianPackageOf(commit: string): string {
 }
 
 export const launcherOf = (commit: string): string => join(released(commit), 'node/godwit.js')
+
+/** The file that `godwit raft snapshot save` of that release wrote in record-folders.ts. */
+export const raftSnapshotOf = (commit: string, group: 'mesh' | 'site'): string =>
+  join(ROOT, `test/fixtures/raft-snapshots/${commit}-${group}.snap`)
