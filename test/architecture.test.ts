@@ -51,7 +51,7 @@ const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
     'node/state/site-commands/moves.ts',
     'node/state/site-removal.ts',
   ],
-  'node/features/older-peers/': ['node/api/peer-requests.ts', 'node/cli/session.ts', 'node/parts/guests.ts'],
+  'node/features/older-peers/': ['node/api/peer-requests.ts', 'node/cli/session.ts'],
 }
 
 /** Who may import which package. A package that is not here may not be imported at all. */

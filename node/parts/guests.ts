@@ -26,7 +26,7 @@ import {
 import { Moves } from '../features/moves/host/moves.ts'
 import { imagesOfCopy, type Reference } from '../features/images/store/references.ts'
 import type { Budgets } from '../observation/budgets.ts'
-import { extractUserData } from '../features/older-peers/user-data-extraction.ts'
+import { extractUserData } from '../reconcile/user-data-extraction.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
 import { HostReport, isAheadOfLog } from '../reconcile/host-report.ts'

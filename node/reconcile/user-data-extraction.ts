@@ -2,10 +2,10 @@
  * Moves cloud-init's user data out of replicated state, where older versions put it, into files on the VM's host
  * (node/vm/withheld-user-data.ts explains why).
  */
-import type { SingleFlight } from '../../base/single-flight.ts'
-import { specOf } from '../../vm/stored-spec.ts'
-import { type UserDataDependencies, withholds } from '../../reconcile/user-data.ts'
-import { userDataIn } from '../../vm/withheld-user-data.ts'
+import type { SingleFlight } from '../base/single-flight.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import { type UserDataDependencies, withholds } from './user-data.ts'
+import { userDataIn } from '../vm/withheld-user-data.ts'
 
 /**
  * Writes the user data in the specs of this host's VMs to files, and proposes its removal from the replicated state.
