@@ -6,12 +6,12 @@ import { readFileSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { systemClock } from './base/system-clock.ts'
-import { describeFailure, failureOf, GodwitError } from '../protocols/errors.ts'
+import { describeFailure, type Failure, failureOf, GodwitError } from '../protocols/errors.ts'
 import { type JoinListenerConfig, openJoinListener } from '../protocols/libp2p/join-listener.ts'
 import { newPrivateKey, peerIdOf, publicKeyIn, seedOf } from '../protocols/libp2p/identity.ts'
 import { openNetwork } from '../protocols/libp2p/node.ts'
 import { Shaper } from '../protocols/libp2p/shaper.ts'
-import { failed, must, ok, type Outcome } from '../protocols/outcome.ts'
+import { failed, must, ok, type Outcome, refuseIf } from '../protocols/outcome.ts'
 import { openBackups } from '../storage/backup/peer-backups.ts'
 import { openBlockLists } from '../storage/files/manifests/block-list-store.ts'
 import { watchSlowness } from './base/slowness.ts'
@@ -33,6 +33,7 @@ import { type PlacementProgram, PROGRAM_BYTES_MAX, PROGRAM_MS } from './placemen
 import { checkStore } from './cluster/data-folder/binding-check.ts'
 import { type NetworkPorts, isolatedPorts } from './cluster/data-folder/isolated-ports.ts'
 import { openMark } from './cluster/data-folder/outside-mark.ts'
+import { refusesTrial } from './cluster/data-folder/trial-check.ts'
 import { targetsOf } from './observation/alerts/targets.ts'
 import type { Config } from './base/config/config.ts'
 import type { Ports } from './ports.ts'
@@ -87,6 +88,7 @@ export function openPorts(config: Config, log: Log): Promise<Outcome<OpenPorts>>
   const open = async (store: LevelStore, identity: Identity): Promise<OpenPorts> => {
     const left = leftMesh(store)
     if (left !== undefined) throw new GodwitError({ code: 'DATA_LEFT', folder: config.dataDir, mesh: left })
+    refuseIf(await whyNoTrial(config, store, identity))
     const ports = await openAll(config, log, store, identity, closers).catch(async (error: unknown) => {
       await close()
       throw error
@@ -95,6 +97,17 @@ export function openPorts(config: Config, log: Log): Promise<Outcome<OpenPorts>>
     return { ports: { ...ports, heldPoints }, identity, close }
   }
   return withOwnFolder(config, open, takePoint)
+}
+
+/** Returns why this release must not start, if a fleet of hosts is trying it out. */
+async function whyNoTrial(
+  config: Config,
+  store: LevelStore,
+  identity: Identity,
+): Promise<Failure | undefined> {
+  if (config.upgrade.signers.length === 0) return undefined
+  const upgrades = (await import('./drivers/common/package-upgrades.ts')).packageUpgrades(config)
+  return upgrades && refusesTrial(upgrades, store, identity)
 }
 
 async function openAll(

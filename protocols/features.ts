@@ -18,6 +18,16 @@
  * version. It also waits for reachable peers that follow the log without being members (`/godwit/roles/1`): a large mesh is upgraded
  * for months, and a host that cannot read the log cannot take part in a move.
  *
+ * **The baseline.** Only the state machines know the levels up to `BASELINE_LEVEL`, because old logs need their rules. All other code
+ * assumes the baseline. A group is below it when it is new, or when its log is from an older release. Three guards keep that safe:
+ *
+ *   hold       a peer holds its own proposals until the group is at the baseline (node/cluster/raft/baseline-hold.ts). A few pass
+ *              (node/state/below-baseline.ts). A leader still takes what other peers propose, if it fits the group's level
+ *   raise      a peer that has been silent for BASELINE_SILENCE_MS counts as knowing the baseline, and no later level. Otherwise one
+ *              dead member would hold every proposal for good. If it returns with an older release, it is halted
+ *   refusals   a peer does not start with `raft.levelMax` below the baseline, nor on trial while one of its groups is below it
+ *              (node/cluster/data-folder/trial-check.ts). The Debian package does not replace a running peer of such a group
+ *
  * **Halted members.** A member that finds a level above its own, in an entry or a snapshot, stops applying that group's log: it is
  * *halted*. Skipping the entry would change what later ones mean. It still stores entries and votes, because a majority counts logs.
  * It never stands for election, gives up leadership, and answers no reads, which need the applied state. A newer version that starts
@@ -426,6 +436,8 @@ export const FEATURES: readonly Feature[] = [
   },
 ]
 
+/** The level of release 0.3.0, which all code outside the state machines takes for granted. */
+export const BASELINE_LEVEL = 45
 /** The feature level of the first release. That release reports its level only as a member of a group. */
 export const FIRST_RELEASE_LEVEL = 7
 /** The highest feature level that this version supports. */

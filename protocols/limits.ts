@@ -142,6 +142,11 @@ assert(NO_SOURCE_MS >= DIAL_MS_MAX * 4)
 export const REQUEST_MS = 2_500
 /** How long a proposal waits for a leader that is missing or silent. */
 export const PROPOSE_MS = 2_000
+/**
+ * How long a peer must be silent before its group goes to the baseline of feature levels without it (features.ts). It is
+ * longer than a restart, and than most reboots.
+ */
+export const BASELINE_SILENCE_MS = 180_000
 /** The timeout of one attempt to send a proposal. Retrying is safe. */
 export const ATTEMPT_MS = 1_000
 assert(ATTEMPT_MS < PROPOSE_MS)

@@ -80,6 +80,7 @@ export type HostTerms = {
   readonly noVote?: boolean
   readonly uplink?: string
   readonly metered?: boolean
+  /** The first value of `SimHost.levelMax`. */
   readonly levelMax?: number
   /** The keys for sealing secrets, for a host whose peer id contains a real key. */
   readonly sealing?: SealingKeys
@@ -103,6 +104,10 @@ export class SimHost {
   isServing = false
   /** The `signers` of the host's configuration. */
   readonly signers: string[] = []
+  /** `raft.levelMax` from the peer's next start on. A peer with less than the baseline stands for an older release. */
+  levelMax: number | undefined
+  /** The version of godwit that the peer reports from its next start on. */
+  version = 'sim'
   readonly devices: Record<string, string> = {}
   budget: { readonly bytes: number; readonly day: number } | undefined
   peer: SimPeer | undefined
@@ -184,6 +189,7 @@ export class SimHost {
     this.#network = network
     this.#images = images
     this.terms = terms
+    this.levelMax = terms.levelMax
     this.store = new SimStore(world, terms.name)
     this.chunks = new SimChunkStore(world, terms.name)
     this.manifests = new SimManifestStore(world, terms.name)
@@ -211,13 +217,13 @@ export class SimHost {
     this.node = new Node(
       {
         identity: this.identity,
-        version: 'sim',
+        version: this.version,
         labels: {},
         devices: this.devices,
         raft: {
           noVote: this.terms.noVote ?? false,
           uplink: this.terms.uplink ?? '',
-          levelMax: this.terms.levelMax,
+          levelMax: this.levelMax,
         },
         limits: { rules: [], wallTime: wallTimeIn('UTC') },
         metered: this.terms.metered ?? false,

@@ -1,9 +1,11 @@
 /** Simulates a host's Debian package, its operating system and its systemd, and runs the product's updater on them. */
 import { createPrivateKey, createPublicKey } from 'node:crypto'
 import { Runner } from '../node/base/routine.ts'
+import { refusesTrial } from '../node/cluster/data-folder/trial-check.ts'
 import { Updater } from '../node/cluster/peers/updater.ts'
 import { NO_UPGRADES, type OsStep, type UpgradeRecord, type Upgrades } from '../node/drivers/upgrades.ts'
 import type { Clock } from '../protocols/clock.ts'
+import { describeFailure } from '../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
 import type { Cluster } from './cluster.ts'
 import type { SimHost } from './host.ts'
@@ -75,8 +77,8 @@ export class SimUpgrades {
   }
 
   /**
-   * Simulates a start of the peer, after a boot if the host was down. Returns false if a defect makes the peer exit at
-   * once.
+   * Simulates a start of the peer, after a boot if the host was down. Returns false if the peer exits at once,
+   * because of a defect or because it refuses its trial.
    */
   startsPeer(): boolean {
     if (this.#isDown) {
@@ -90,7 +92,14 @@ export class SimUpgrades {
     for (const other of this.#cluster.hosts)
       if (other.upgrades && other.upgrades.#reconnect) this.#cluster.cutOff(other, [this.#host])
     this.#endLostTurn()
-    return this.defect !== 'exits'
+    return this.defect !== 'exits' && !this.#refusesTrial()
+  }
+
+  #refusesTrial(): boolean {
+    const { identity, store, terms } = this.#host
+    const failure = identity && refusesTrial(this.#port(this.#world.clock()), store, identity)
+    if (failure) this.#world.record(`host ${terms.name} exits: ${describeFailure(failure)}`)
+    return failure !== undefined
   }
 
   powerCut(): void {

@@ -29,6 +29,9 @@ export type Gate = (
 
 type Requester = Pick<Transport, 'request'>
 
+/** The versions before 0.3.0, whose answers this release cannot rely on. */
+const OUTDATED = /^0\.[12]\./
+
 export class PeerRequests implements Rpc {
   readonly #transport: Transport
   readonly #patient: Requester
@@ -36,6 +39,8 @@ export class PeerRequests implements Rpc {
   readonly #explain: (failure: Failure, isForwarded: boolean) => Failure
   /** A hook that is called for each request to another peer. */
   onSent: (peer: PeerId, method: string, params: unknown) => void = () => {}
+  /** Returns the version of godwit that another peer has last reported. */
+  versionOf: (peer: PeerId) => string | undefined = () => undefined
 
   /**
    * `explain` adds what this peer knows about the cause of a failure. `patient` sends the requests that wait beyond
@@ -101,6 +106,8 @@ export class PeerRequests implements Rpc {
     isPatient = true,
   ): void {
     if (peer === this.#transport.self) return this.answer(method, params, done, hops)
+    const outdated = this.#whyOutdated(peer, method)
+    if (outdated !== undefined) return done(failed(outdated))
     const requester = isPatient ? this.#patient : this.#transport
     if (hops >= HOPS_MAX)
       return done(
@@ -117,5 +124,16 @@ export class PeerRequests implements Rpc {
     requester.request(peer, ASK, frame, timeoutMs, (outcome) =>
       done(outcomeWithCauses(method, outcome.ok ? decodeAnswer(outcome.value) : outcome)),
     )
+  }
+
+  /**
+   * Refuses a request to a connected peer of a release before 0.3.0. Digests are still requested, because they are how
+   * this peer learns of an upgrade at another site.
+   */
+  #whyOutdated(peer: PeerId, method: string): Failure | undefined {
+    const version = this.versionOf(peer) ?? ''
+    if (!OUTDATED.test(version)) return undefined
+    if (method.startsWith('digests.') || this.#transport.path(peer) === undefined) return undefined
+    return { code: 'UNSUPPORTED', what: `${method} on a peer that still runs godwit ${version}` }
   }
 }

@@ -377,6 +377,14 @@ export class Observation {
     return [...others.values()]
   }
 
+  /** Returns the version of godwit that a peer has last reported, in its sample or in its site's digest. */
+  versionOf(peer: PeerId): string | undefined {
+    const site = this.#deps.agreement.mesh.state.peers[peer]?.site ?? ''
+    if (site === this.#config.identity.site) return this.sample(peer)?.sample.version
+    const { hosts, versions = [] } = this.digest(site)?.digest ?? {}
+    return versions.length === 1 ? versions[0] : hosts?.find(({ id }) => id === peer)?.version
+  }
+
   /** Returns the versions of godwit on the peers of this site, the most common first. */
   versions(): string[] {
     const { identity, version: own } = this.#config

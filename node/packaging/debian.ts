@@ -92,7 +92,7 @@ export function makeDebianPackage(arch: Arch, into: string, packing: readonly st
   writeFileSync(join(control, 'md5sums'), checksums(root))
   writeFileSync(join(control, 'conffiles'), `/${NEEDRESTART}\n`)
   writeFileSync(join(control, 'control'), controlFile(arch, version, kibibytes(root)))
-  for (const name of ['postinst', 'prerm', 'postrm', 'templates'])
+  for (const name of ['preinst', 'postinst', 'prerm', 'postrm', 'templates'])
     copy(join(DEBIAN, name), join(control, name), name === 'templates' ? 0o644 : 0o755)
   // Make the modes independent of the builder's umask.
   run('chmod', ['-R', 'u=rwX,go=rX', root])

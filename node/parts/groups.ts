@@ -4,6 +4,7 @@
  * members.
  */
 import type { PeerId } from '../../protocols/ids.ts'
+import { BASELINE_SILENCE_MS } from '../../protocols/limits.ts'
 import { membersOf, votersOf } from '../../protocols/raft/configuration.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import { Agreement, type Proposed } from '../cluster/agreement/agreement.ts'
@@ -34,7 +35,7 @@ import { uniqueName } from '../state/peer-names.ts'
 import { isWitness, type SiteState } from '../state/site.ts'
 import type { Network } from './network.ts'
 import type { Knowledge } from '../cluster/agreement/candidate-survey.ts'
-import { QUIET } from '../../protocols/features.ts'
+import { BASELINE_LEVEL, QUIET } from '../../protocols/features.ts'
 import { hasLimitedSites, isTrusted } from '../state/site-rights.ts'
 import { isResting } from '../state/sleep.ts'
 import { hostFleetOf } from '../state/mesh-fleets.ts'
@@ -211,12 +212,9 @@ export class Groups {
         return group === name && level >= QUIET && admittedBySite(state.peers).size > 1
       },
       knownOutside: (group) => {
-        const { name, state } = this.agreement.mesh
-        // The mesh's feature level waits for sleeping hosts, which would otherwise halt on waking. In its site's group
-        // such a host is a learner, and so holds the level back itself.
-        const resting = group === name ? [...restingPeers(state.peers).values()] : []
-        const ofSites = group === name ? this.#levelsOfSites() : []
-        return Math.min(this.voters.knownOutside(group), ...resting.map(({ level }) => level), ...ofSites)
+        const isMesh = group === this.agreement.mesh.name
+        const others = isMesh ? [...this.#levelsOfSleepers(), ...this.#levelsOfSites()] : []
+        return Math.min(this.voters.knownOutside(group), ...others)
       },
       mayVote: (from, group, generation) => {
         const { mesh } = this.agreement
@@ -233,17 +231,35 @@ export class Groups {
   }
 
   /**
+   * Returns the feature level of each sleeping host. The mesh's level waits for them, because they would otherwise halt
+   * on waking. In its site's group such a host is a learner, and so holds the level back itself.
+   */
+  #levelsOfSleepers(): number[] {
+    return [...restingPeers(this.agreement.mesh.state.peers)].map(([peer, { level }]) =>
+      this.#isLongSilent(peer) ? Math.max(level, BASELINE_LEVEL) : level,
+    )
+  }
+
+  /**
    * Returns each site's feature level if the mesh has a fleet of hosts. Raising the mesh's level then waits even for
    * sites that are cut off, because a peer that halts at an unknown level could not read the fleet's next revision.
+   * Only the baseline does not wait for them, nor for an upgraded site that lacks the quorum to raise its own level.
    */
   #levelsOfSites(): number[] {
     const { state } = this.agreement.mesh
     const fleet = hostFleetOf(state)
     if (fleet === undefined) return []
-    return [...admittedBySite(state.peers).keys()].map((site) => {
-      const { fleets, level = 0 } = this.#deps.observation().digest(site)?.digest ?? {}
-      return fleets?.find(({ name }) => name === fleet.name)?.level ?? level
+    return [...admittedBySite(state.peers)].map(([site, peers]) => {
+      const { fleets, level: known = 0 } = this.#deps.observation().digest(site)?.digest ?? {}
+      const level = fleets?.find(({ name }) => name === fleet.name)?.level ?? known
+      const isPassedOver = known >= BASELINE_LEVEL || peers.every(({ peer }) => this.#isLongSilent(peer))
+      return isPassedOver ? Math.max(level, BASELINE_LEVEL) : level
     })
+  }
+
+  #isLongSilent(peer: PeerId): boolean {
+    const { forMs, reachable } = this.#reachability(peer)
+    return !reachable && forMs >= BASELINE_SILENCE_MS
   }
 
   #followLogs(): LogFollowers {

@@ -74,6 +74,7 @@ export class Network {
       (failure, isForwarded) => agreement().explained(failure, isForwarded),
       this.patience,
     )
+    this.rpc.versionOf = (peer) => deps.context().observation.versionOf(peer)
     this.rpc.onSent = (peer, method, params) => {
       if (OFFERING.requests.has(method)) offer(deps.context(), peer, params)
     }

@@ -1,5 +1,7 @@
 /** Decides when a leader may raise its group's feature level (features.ts). Pure. */
+import { BASELINE_LEVEL } from '../features.ts'
 import type { MemberId } from './member.ts'
+import { isQuorum } from './quorum.ts'
 import type { Status } from './raft.ts'
 
 /** Returns the members that do not know `level`, or have not answered since the last quorum check. */
@@ -8,11 +10,20 @@ export const lacking = ({ progress }: Status, level: number): MemberId[] =>
 
 /**
  * Returns the level to which the group can be raised. Returns undefined if that level is not above `agreed`, or this
- * member does not lead.
+ * member does not lead. A member that `isLongSilent` counts as knowing the baseline, once a majority has reported it.
  */
-export function levelToRaise(status: Status, agreed: number): number | undefined {
-  const { role, progress } = status
+export function levelToRaise(
+  status: Status,
+  agreed: number,
+  isLongSilent: (member: MemberId) => boolean = () => false,
+): number | undefined {
+  const { configuration, role, progress } = status
   if (role !== 'leader' || progress.length === 0) return undefined
-  const level = Math.min(...progress.map((each) => (each.recentActive ? each.level : 0)))
+  const reported = new Map(progress.map((each) => [each.peer, each.recentActive ? each.level : 0]))
+  const mayPassOver = isQuorum(configuration, (member) => (reported.get(member) ?? 0) >= BASELINE_LEVEL)
+  const levels = [...reported].map(([member, level]) =>
+    mayPassOver && level === 0 && isLongSilent(member) ? BASELINE_LEVEL : level,
+  )
+  const level = Math.min(...levels)
   return level > agreed ? level : undefined
 }

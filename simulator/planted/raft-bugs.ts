@@ -245,10 +245,7 @@ export const RAFT_BUGS: readonly Bug[] = [
     by: 'raft',
     edits: {
       [`${RAFT}/feature-level.ts`]: [
-        [
-          `Math.min(...$progress.map(($each) => ($each.recentActive ? $each.level : 0)))`,
-          `$progress.map((each) => each.level).toSorted((a, b) => b - a)[Math.floor($progress.length / 2)] ?? 0`,
-        ],
+        [`Math.min(...$levels)`, `$levels.toSorted((a, b) => b - a)[Math.floor($levels.length / 2)] ?? 0`],
       ],
     },
   },

@@ -3,7 +3,7 @@ import { isIP } from 'node:net'
 import { z } from 'zod'
 import { parseListen } from '../../../migration/torrent/gateway.ts'
 import { DEFAULT_POOL, POOL_NAME } from '../../../protocols/pools.ts'
-import { FIRST_RELEASE_LEVEL } from '../../../protocols/features.ts'
+import { BASELINE_LEVEL } from '../../../protocols/features.ts'
 import {
   HOST_BRIDGES_MAX,
   HOST_CHECKS_MAX,
@@ -279,7 +279,12 @@ export const SCHEMAS = {
     .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`),
   'raft.vote': boolean,
   'raft.uplink': label,
-  'raft.levelMax': z.int().min(FIRST_RELEASE_LEVEL),
+  'raft.levelMax': z
+    .int()
+    .min(
+      BASELINE_LEVEL,
+      `must be at least ${BASELINE_LEVEL}, because this release cannot work at a lower feature level`,
+    ),
   'torrent.listen': orOff(
     z
       .string()

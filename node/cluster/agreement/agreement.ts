@@ -14,9 +14,16 @@ import { type Asked, envelopeCommand, type Machine } from '../../../protocols/ra
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { PROTOCOL as RAFT } from '../../../protocols/raft/messages.ts'
 import type { Identity } from '../../../storage/records.ts'
-import type { Group, GroupTerms } from '../raft/group.ts'
-import { type AnyGroup, ManagedGroup, type ManagedPorts, type Dependencies } from '../raft/managed-group.ts'
+import type { Group } from '../raft/group.ts'
+import {
+  type AnyGroup,
+  ManagedGroup,
+  type ManagedPorts,
+  type ManagedTerms,
+  type Dependencies,
+} from '../raft/managed-group.ts'
 import { recoveredState } from '../raft/open-log.ts'
+import { meshCommandAt, siteCommandAt } from '../../state/below-baseline.ts'
 import { outranks } from '../../state/generations.ts'
 import { MESH_GROUP, siteGroupOf } from '../../state/genesis.ts'
 import { MESH, meshCommand, type MeshCommand } from '../../state/mesh-machine.ts'
@@ -88,7 +95,7 @@ export class Agreement {
     this.mesh = this.open(
       MESH_GROUP,
       MESH,
-      { mend: (state, generation) => mendMesh(store, peer, state, generation) },
+      { mend: (state, generation) => mendMesh(store, peer, state, generation), belowBaseline: meshCommandAt },
       (command) => {
         events.agreed(command)
         events.changed()
@@ -101,6 +108,7 @@ export class Agreement {
         mend: (...rest) =>
           mendSite(store, { peer, site, mesh: recoveredState(store, MESH_GROUP, MESH) }, ...rest),
         outranks: (heard, own) => outranks(this.mesh.state.generations?.[site], heard, own),
+        belowBaseline: siteCommandAt,
       },
       () => events.changed(),
     )
@@ -119,7 +127,7 @@ export class Agreement {
   open<State extends Recovering, Command>(
     name: string,
     machine: Machine<State, Command>,
-    terms: Pick<GroupTerms<State>, 'mend' | 'outranks'>,
+    terms: Pick<ManagedTerms<State, Command>, 'belowBaseline' | 'mend' | 'outranks'>,
     changed: (command: Command | undefined) => void,
   ): ManagedGroup<State, Command> {
     const { mesh: cluster, peer } = this.#identity

@@ -4,6 +4,7 @@
  */
 import { FEATURE_LEVEL } from '../../../protocols/features.ts'
 import { levelToRaise } from '../../../protocols/raft/feature-level.ts'
+import type { MemberId } from '../../../protocols/raft/member.ts'
 import type { Group } from './group.ts'
 
 type Levelled = Pick<Group<unknown, never>, 'role' | 'level' | 'status' | 'submit'>
@@ -12,13 +13,21 @@ export class GroupFeatureLevel {
   readonly #group: Levelled
   readonly #known: number
   readonly #knownOutside: () => number
+  readonly #isLongSilent: (member: MemberId) => boolean
   #isProposing = false
 
   /**
    * `known` is the feature level of this version, which simulations override. `knownOutside` returns the lowest level
-   * among reachable peers that follow the log without being members.
+   * among reachable peers that follow the log without being members. `isLongSilent` returns whether the baseline need
+   * not wait for a member any longer.
    */
-  constructor(group: Levelled, known = FEATURE_LEVEL, knownOutside: () => number = () => Infinity) {
+  constructor(
+    group: Levelled,
+    known = FEATURE_LEVEL,
+    knownOutside: () => number = () => Infinity,
+    isLongSilent: (member: MemberId) => boolean = () => false,
+  ) {
+    this.#isLongSilent = isLongSilent
     this.#group = group
     this.#known = known
     this.#knownOutside = knownOutside
@@ -31,7 +40,8 @@ export class GroupFeatureLevel {
   update(): void {
     const { role, level: agreed } = this.#group
     if (role !== 'leader' || agreed >= this.#known || this.#isProposing) return
-    const level = Math.min(levelToRaise(this.#group.status(), agreed) ?? agreed, this.#knownOutside())
+    const inside = levelToRaise(this.#group.status(), agreed, this.#isLongSilent) ?? agreed
+    const level = Math.min(inside, this.#knownOutside())
     if (level <= agreed) return
     this.#isProposing = true
     // If the proposal fails, the next update repeats it.

@@ -5,21 +5,25 @@
  *
  *   a message arrives   its round trip is measured, the group steps, and the time of the last contact is kept
  *   update()            the leader adapts the timing to its links, and raises the feature level when all members know more
- *   propose()           the client session retries until the leader, here or elsewhere, has answered
+ *   propose()           the client session retries until the leader, here or elsewhere, has answered; below the baseline of
+ *                       feature levels, most commands are held first
  */
 import type { Clock, Dice } from '../../../protocols/clock.ts'
-import { describeFailure } from '../../../protocols/errors.ts'
+import type { Codec } from '../../../protocols/codec.ts'
+import { describeFailure, type Failure } from '../../../protocols/errors.ts'
+import { BASELINE_LEVEL } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { FOLLOW_ADRIFT_MS } from '../../../protocols/limits.ts'
-import type { Done, Outcome } from '../../../protocols/outcome.ts'
+import { BASELINE_SILENCE_MS, FOLLOW_ADRIFT_MS, PROPOSE_MS } from '../../../protocols/limits.ts'
+import { type Done, failed, type Outcome } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import type { Asked, Machine } from '../../../protocols/raft/envelope.ts'
-import { memberOf, peerOf } from '../../../protocols/raft/member.ts'
+import { type MemberId, memberOf, peerOf } from '../../../protocols/raft/member.ts'
 import { type Message, PROTOCOL as RAFT } from '../../../protocols/raft/messages.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import { wasReplaced } from '../../../storage/raft-salvage.ts'
 import type { Store } from '../../../storage/store.ts'
 import { type Recovering, silentIn } from '../../state/recovery.ts'
+import { BaselineHold } from './baseline-hold.ts'
 import { ClientSession } from './client-session.ts'
 import { Detours } from './detours.ts'
 import { GroupFeatureLevel } from './feature-level.ts'
@@ -38,6 +42,11 @@ export type ManagedPorts = {
   readonly store: Store
   readonly transport: Transport
   readonly events: Events
+}
+
+export type ManagedTerms<State, Command> = GroupTerms<State> & {
+  /** Returns a command as the group can take it below the baseline, or undefined if it must wait. By default all wait. */
+  readonly belowBaseline?: (command: Command, level: number) => Command | undefined
 }
 
 /** A group of any kind, for code that manages several. */
@@ -93,13 +102,19 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   readonly #rest: GroupRest
   readonly #featureLevel: GroupFeatureLevel
   readonly #session: ClientSession
+  readonly #hold: BaselineHold
+  readonly #commands: Codec<Command>
+  /** Takes `unknown`, so that a group of any kind is an `AnyGroup`. Only this group's commands are passed. */
+  readonly #belowBaseline: (command: unknown, level: number) => Command | undefined
+  /** When the leader or this peer's role last changed. */
+  #electedMs = 0
   #preparedMs = -Infinity
   /** The time of the last heartbeat from a leader. */
   #ledMs = -Infinity
 
   /** `changed` is called with the command that has changed the state, or with undefined after a snapshot. */
   constructor(
-    terms: GroupTerms<State>,
+    terms: ManagedTerms<State, Command>,
     machine: Machine<State, Command>,
     ports: ManagedPorts,
     deps: Dependencies,
@@ -114,7 +129,10 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
       {
         applied: changed,
         restored: () => changed(undefined),
-        moved: () => deps.moved(group),
+        moved: () => {
+          this.#hold.update()
+          deps.moved(group)
+        },
         role: () => this.#leaderChanged(),
         // The report is deferred, because the group is in the middle of a step and must not be reentered.
         quarantined: () =>
@@ -136,16 +154,28 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.detours = new Detours(terms.peer, this, clock, deps.isReachable)
     this.#timing = new GroupTiming(this, clock, () => deps.failover?.(group))
     this.#rest = new GroupRest(this, clock)
-    this.#featureLevel = new GroupFeatureLevel(this, this.offered, () => deps.knownOutside(this.name))
+    this.#featureLevel = new GroupFeatureLevel(
+      this,
+      this.offered,
+      () => deps.knownOutside(this.name),
+      (member) => this.#isLongSilent(member),
+    )
     this.#session = new ClientSession(this, clock, (asked, timeoutMs, done) =>
       this.request(this.#signed(asked), { timeoutMs, hops: 0 }, done),
     )
+    this.#hold = new BaselineHold(this.tasks, {
+      whyHeld: () => this.#whyHeld(),
+      release: (command, done) => this.#session.propose(command, done),
+    })
+    this.#commands = machine.command
+    this.#belowBaseline = (command, level) => terms.belowBaseline?.(command as Command, level)
     this.#reportDamage()
   }
 
   override stop(): void {
     this.#session.stop()
     super.stop()
+    this.#hold.stop()
   }
 
   /**
@@ -153,7 +183,38 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
    * fails within PROPOSE_MS.
    */
   propose(command: Uint8Array, done: Done<unknown>): void {
-    this.#session.propose(command, done)
+    if (!this.#isBelowBaseline) return this.#session.propose(command, done)
+    const passing = this.#belowBaseline(this.#commands.decode(command), this.level)
+    if (passing === undefined) this.#hold.hold(command, done)
+    else this.#session.propose(this.#commands.encode(passing), done)
+  }
+
+  override rehearse(command: Command, state?: State): Outcome<unknown> {
+    const held = this.#whyHeld()
+    if (held === undefined) return super.rehearse(command, state)
+    const passing = this.#belowBaseline(command, this.level)
+    return passing === undefined ? failed(held) : super.rehearse(passing, state)
+  }
+
+  /** No real peer offers less than the baseline. A simulated peer that does stands for an older release, and holds nothing. */
+  get #isBelowBaseline(): boolean {
+    return this.level < BASELINE_LEVEL && this.offered >= BASELINE_LEVEL
+  }
+
+  /**
+   * Returns why proposals are held, if they are. A peer without a leader, or without the log, cannot tell the group's
+   * level. It answers NO_LEADER, on which a host that is cut off acts on its own.
+   */
+  #whyHeld(): Failure | undefined {
+    if (!this.#isBelowBaseline) return undefined
+    if (this.appliedIndex > 0 && !this.freshness().stale) return this.lacks(BASELINE_LEVEL)
+    return { code: 'NO_LEADER', group: this.name, afterMs: PROPOSE_MS }
+  }
+
+  /** Silence counts only since this peer's election, because followers do not hear each other. */
+  #isLongSilent(member: MemberId): boolean {
+    const ledMs = this.#ports.clock.nowMs() - this.#electedMs
+    return Math.min(ledMs, this.contact.sinceMs(peerOf(member)) ?? Infinity) >= BASELINE_SILENCE_MS
   }
 
   /** Opens the client session in advance, for a command that will follow soon. */
@@ -272,11 +333,14 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   }
 
   #leaderChanged(): void {
+    this.#electedMs = this.#ports.clock.nowMs()
     this.#timing.update()
     this.#deps.moved(this.name)
     // This is deferred, because the group is in the middle of a step and must not be reentered.
     this.tasks.after(0, () => {
       if (this.leader !== '') this.#session.leaderChanged()
+      // A new group's first commands wait for its level, so the leader does not wait for the next update.
+      if (this.#isBelowBaseline) this.#featureLevel.update()
       this.#deps.leaderChanged(this.name)
     })
   }

@@ -138,11 +138,27 @@ export function recoveredState<State, Command>(
   group: string,
   machine: Machine<State, Command>,
 ): State | undefined {
+  return recoveredEnvelope(store, group, machine)?.state
+}
+
+/** The feature level of that state; undefined also when the log has no command yet, as after it was replaced. */
+export function recoveredLevel<State, Command>(
+  store: Store,
+  group: string,
+  machine: Machine<State, Command>,
+): number | undefined {
+  const envelope = recoveredEnvelope(store, group, machine)
+  return envelope?.clockMs === 0 ? undefined : envelope?.level
+}
+
+function recoveredEnvelope<State, Command>(
+  store: Store,
+  group: string,
+  machine: Machine<State, Command>,
+): Envelope<State> | undefined {
   return ifUndamaged(() => {
     const found = recover(store, group)
-    return (
-      found && replayed(machine, found.snapshot, committedIn(recoverOwner(store, group), found).entries).state
-    )
+    return found && replayed(machine, found.snapshot, committedIn(recoverOwner(store, group), found).entries)
   })
 }
 

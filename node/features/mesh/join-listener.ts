@@ -5,7 +5,7 @@
  */
 import { isPostdated } from '../../../protocols/dates.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { FIRST_RELEASE_LEVEL, FLEETS, REPEATED_JOINS } from '../../../protocols/features.ts'
+import { BASELINE_LEVEL, FIRST_RELEASE_LEVEL, FLEETS, REPEATED_JOINS } from '../../../protocols/features.ts'
 import { newSiteId, type PeerId } from '../../../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../../../protocols/join/messages.ts'
 import { type Done, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -71,7 +71,7 @@ export function admissionMs({ agreement, observation }: Issuer, tokenId: string)
 
 function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWelcome> {
   const { agreement, config, ports } = issuer
-  const { level } = agreement.mesh
+  const level = Math.max(agreement.mesh.level, BASELINE_LEVEL)
   const known = hello.level ?? FIRST_RELEASE_LEVEL
   // A joining peer below the mesh's feature level could not apply the mesh's log.
   if (level > known) refuse({ code: 'FEATURE_UNKNOWN', level, known })

@@ -1,7 +1,7 @@
 import test from 'ava'
 import { codec } from '../../../protocols/codec.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { FEATURE_LEVEL, levelOf } from '../../../protocols/features.ts'
+import { BASELINE_LEVEL, FEATURE_LEVEL, levelOf } from '../../../protocols/features.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import {
   applyEntry,
@@ -151,6 +151,8 @@ const member = (n: number, level: number, recentActive = true): Member => ({
   recentActive,
   level,
 })
+const leading = (progress: readonly Member[]): Status =>
+  ({ role: 'leader', progress, configuration: configurationOf([1, 2, 3]) }) as unknown as Status
 const gates: readonly [what: string, progress: readonly Member[], to: number | undefined, lacks: number[]][] =
   [
     ['all know it', [member(1, 1), member(2, 1), member(3, 1)], 1, []],
@@ -162,13 +164,23 @@ const gates: readonly [what: string, progress: readonly Member[], to: number | u
   ]
 for (const [what, progress, to, lacks] of gates) {
   test(`a level is raised: ${what}`, (t) => {
-    const led = { role: 'leader', progress } as unknown as Status
+    const led = leading(progress)
     t.is(levelToRaise(led, 0), to)
     t.is(levelToRaise({ ...led, role: 'follower' }, 0), undefined)
     t.is(levelToRaise(led, 3), undefined)
     t.deepEqual(lacking(led, 1), lacks.map(peer))
   })
 }
+
+test('an excused member counts as knowing the baseline, but only beside a majority, and unless it reports less', (t) => {
+  const raised = (levels: readonly number[], agreed = 0): number | undefined =>
+    levelToRaise(leading(levels.map((level, at) => member(at + 1, level))), agreed, () => true)
+  const newer = BASELINE_LEVEL + 1
+  t.is(raised([newer, newer, 0]), BASELINE_LEVEL)
+  t.is(raised([newer, newer, 0], BASELINE_LEVEL), undefined)
+  t.is(raised([newer, newer, 39]), 39)
+  t.is(raised([newer, 0, 0]), undefined)
+})
 
 test('a leader hears the level of each member, learners too, with its heartbeats', (t) => {
   const cluster = new Cluster()

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { FEATURE_LEVEL } from '../../../../protocols/features.ts'
+import { BASELINE_LEVEL, FEATURE_LEVEL } from '../../../../protocols/features.ts'
 import { labelOf, type Machine, pick, readConfig } from '../../../../node/base/config/config.ts'
 import type { Flags, Key } from '../../../../node/base/config/config-keys.ts'
 import { describeFailure, exitOf } from '../../../../protocols/errors.ts'
@@ -308,6 +308,13 @@ test('a peer listens on IPv6 as well, unless the kernel lacks it', async (t) => 
     operatorListen: both(4713),
   }
   t.like(outcome, { value: { config } })
+})
+
+test('a highest feature level below the baseline is refused', async (t) => {
+  const limited = (level: number) => read({ config: file('') }, { GODWIT_RAFT_LEVEL_MAX: String(level) })
+  const outcome = await limited(BASELINE_LEVEL - 1)
+  t.regex(outcome.ok ? '' : describeFailure(outcome.failure), /GODWIT_RAFT_LEVEL_MAX.*must be at least 45/)
+  t.true((await limited(BASELINE_LEVEL)).ok)
 })
 
 test('a label with two values is refused', async (t) => {
