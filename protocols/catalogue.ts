@@ -37,7 +37,7 @@ import {
   tunnelTerms,
 } from './tunnel/messages.ts'
 import { compactDigest } from './telemetry/compact-digest.ts'
-import { compactTopic, digest, meshTopic, sample, siteTopic } from './telemetry/messages.ts'
+import { compactTopic, digest, sample, siteTopic } from './telemetry/messages.ts'
 import { cardsAnswer, cardsAsk, cardsPage, cardsTopic, PROTOCOL as CARDS } from './cards/messages.ts'
 import { compareAnswer, compareAsk, PROTOCOL as COMPARE } from './compare/messages.ts'
 
@@ -198,23 +198,13 @@ export const CONVERSATIONS: readonly Conversation[] = [
     source: 'protocols/telemetry/messages.ts',
   },
   {
-    name: 'digest',
-    id: meshTopic(MESH),
-    version: '1',
-    over: 'topic',
-    between: "each site's leader → all peers of the mesh",
-    what: 'a summary of a site, every DIGEST_MS; only while the mesh is below the feature level of compact digests',
-    frames: [digest],
-    source: 'protocols/telemetry/messages.ts',
-  },
-  {
     name: 'compact digest',
     id: compactTopic(MESH),
     version: '2',
     over: 'topic',
     between: "each site's leader → all peers of the mesh",
-    what: 'the same, compressed; after a change, and else the less often the more sites there are (DIGEST_BYTES_PER_S)',
-    frames: [compactDigest],
+    what: 'a compressed summary of a site, after a change; the less often the more sites there are (DIGEST_BYTES_PER_S)',
+    frames: [compactDigest, digest],
     source: 'protocols/telemetry/compact-digest.ts',
   },
   {

@@ -847,8 +847,6 @@ export const SITE_LINKS_MAX = 8
  * arbitrary 64 peers.
  */
 export const IDLE_LINKS_SITES_MAX = 64
-/** The interval between requests for digests that are overdue, which a peer missed while it was stopped or cut off. */
-export const MISSED_DIGESTS_MS = 15_000
 /**
  * The most missed digests (the summaries that sites publish) in one answer. For sites with one host they take 40 KB, or
  * 0.1 s at 5 Mbit/s.

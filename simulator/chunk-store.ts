@@ -307,9 +307,6 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
     return this.#held.has(image) && !this.#leaving.has(image)
   }
 
-  /** Does nothing, because manifests in memory have only one storage format. */
-  shareWhile(): void {}
-
   damaged(): ImageId[] {
     return [...this.#damaged]
   }

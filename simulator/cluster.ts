@@ -5,7 +5,7 @@
  */
 import { type Routine, Runner } from '../node/base/routine.ts'
 import { type Answer, type Method, OPERATIONS } from '../node/rpc/operations.ts'
-import { FEATURE_LEVEL, SITE_RIGHTS } from '../protocols/features.ts'
+import { BASELINE_LEVEL, FEATURE_LEVEL } from '../protocols/features.ts'
 import { firstMembers, foundingOps, MESH_GROUP, siteGroupOf } from '../node/state/genesis.ts'
 import type { Failure } from '../protocols/errors.ts'
 import { newSiteId, newUlid } from '../protocols/ids.ts'
@@ -157,9 +157,9 @@ export class Cluster {
       group,
       voters: firstMembers(peers, this.#random),
     }))
-    // `token create --trusted` waits for the new mesh's feature level. The hosts wait for it here, to keep their order.
+    // A new mesh holds its first tokens until it has the baseline. The hosts wait for that here, to keep their order.
     const invite = (leftMs: number): void => {
-      if (leftMs > 0 && (first.node?.context.agreement.mesh.level ?? 0) < SITE_RIGHTS)
+      if (leftMs > 0 && (first.node?.context.agreement.mesh.level ?? 0) < BASELINE_LEVEL)
         return void this.world.after(STAGGER_MS, () => invite(leftMs - STAGGER_MS))
       others.forEach((host, index) =>
         this.world.after(STAGGER_MS * index, () => this.join(host, first, joined)),

@@ -5,6 +5,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import test from 'ava'
+import * as features from '../protocols/features.ts'
 
 /** Imports point left, or stay. */
 const FOLDERS = ['protocols', 'storage', 'migration', 'node', 'simulator', 'test']
@@ -257,6 +258,7 @@ const BUNDLE_READER = 'node/bundle.js'
 /** `code`: the bare text. `own`: the paths of the project's files among its imports. */
 type Source = {
   readonly file: string
+  readonly text: string
   readonly code: string
   readonly imports: string[]
   readonly own: string[]
@@ -265,11 +267,24 @@ type Source = {
 function sourceOf(file: string, text: string): Source {
   const imports = importsOf(text)
   const own = imports.filter((from) => from.startsWith('.')).map((from) => join(dirname(file), from))
-  return { file, code: bare(text), imports, own }
+  return { file, text, code: bare(text), imports, own }
 }
 
 /** Each returns the faults of one file. */
+/** The names of the feature levels up to the baseline. */
+const OLD_LEVELS = Object.entries(features).flatMap(([name, level]) =>
+  typeof level === 'number' && level <= features.BASELINE_LEVEL && name !== 'BASELINE_LEVEL' ? name : [],
+)
+
 const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
+  'only node/state and protocols know the feature levels up to the baseline': ({ file, text }) => {
+    if (/^(node\/state|protocols|test)\//.test(file)) return []
+    const imports = text.matchAll(/^(?:import|export) ([^']*) from '[./]*protocols\/features\.ts'/gm)
+    return [...imports]
+      .flatMap(([, names = '']) => names.split(/[^\w*]+/))
+      .flatMap((name) => (name === '*' || OLD_LEVELS.includes(name) ? `imports the old level ${name}` : []))
+  },
+
   'imports point left': ({ file, own }) =>
     own.filter((path) => rank(path) > rank(file)).map((path) => `${path} is to the right`),
   'imports inside node/ point down': ({ file, own }) =>
@@ -380,6 +395,12 @@ test('the rules find what they forbid', (t) => {
     ['node/api/a.ts', "import { b } from '../compose.ts'", /not below/],
     ['node/features/vms/a.ts', "import { b } from '../older-peers/b.ts'", /not among the importers/],
     ['node/features/older-peers/a.ts', "import { b } from '../vms/b.ts'", /not declared/],
+    [
+      'node/a.ts',
+      "import {\n  BASELINE_LEVEL,\n  PAIRS,\n} from '../protocols/features.ts'",
+      /^imports the old level PAIRS$/,
+    ],
+    ['simulator/a.ts', "import * as all from '../protocols/features.ts'", /the old level/],
     ['node/attic/a.ts', '', /without a row/],
     ['node/a.ts', "import { b } from './b.js'", /does not end in .ts/],
     ['node/a.ts', "import { Level } from 'level'", /may not import level/],

@@ -9,7 +9,6 @@
  * counts as silent, and is not chosen as a neighbour by other sites.
  */
 import { type Clock, type Dice, periodicPauseMs } from '../../protocols/clock.ts'
-import { QUIET } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { LOST_MS, MEETING_MS, ON_DEMAND_PEERS_MAX } from '../../protocols/limits.ts'
 import type { Standing } from '../../protocols/membership/claim.ts'
@@ -63,8 +62,8 @@ export class Liveness {
   /** For each peer that does not answer, the wall time since which it has been silent. */
   readonly #silentSince = new Map<PeerId, number>()
   /**
-   * The admitted peers from which the layout of connections is computed. Undefined while the mesh is below the feature
-   * level QUIET.
+   * The admitted peers from which the layout of connections is computed. Undefined until this peer has the
+   * mesh's log.
    */
   #places: readonly NeighbourCandidate[] | undefined
   #meetsUntilMs = Infinity
@@ -262,8 +261,8 @@ export class Liveness {
 
   #followMesh(): void {
     const { clock, transport } = this.#ports
-    const { level, state } = this.#agreement.mesh
-    const places = level >= QUIET ? placesOf(state.peers) : undefined
+    const { state } = this.#agreement.mesh
+    const places = state.mesh === '' ? undefined : placesOf(state.peers)
     if (this.#places === undefined) this.#meetsUntilMs = clock.nowMs() + MEETING_MS
     if (places !== this.#places)
       this.#feed({

@@ -8,12 +8,9 @@ import type { Clock, Dice } from '../../protocols/clock.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { DIGEST_QUIET_MS, DIGEST_VERSIONS_MAX } from '../../protocols/limits.ts'
-import { COMPACT_DIGESTS, QUIET } from '../../protocols/features.ts'
 import {
   compactTopic,
   type Digest,
-  digest,
-  meshTopic,
   type Sample,
   sample,
   siteTopic,
@@ -52,7 +49,6 @@ import { marksOf } from '../vm/vm-marks.ts'
 import {
   compactFrameOf,
   type Effect,
-  frameOfDigest,
   frameOfSample,
   newSchedule,
   type Schedule,
@@ -64,9 +60,7 @@ import {
   forwardable,
   type Forwarded,
   newReports,
-  overdueSites,
   receiveCompactDigest,
-  receiveDigest,
   receiveSample,
   type Reports,
   retain,
@@ -141,7 +135,7 @@ export class Observation {
   /** When a peer of this site was last known to lead it. */
   #ledMs: number
   #digestedFacts = ''
-  /** The newest digest that this peer has published to a quiet mesh, in which digests are published only on a change. */
+  /** The newest digest that this peer has published. */
   #published: Digest | undefined
 
   constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
@@ -156,12 +150,11 @@ export class Observation {
     this.#ledMs = clock.nowMs()
     this.#linkMeter = newLinkMeter(clock.nowMs())
     this.#schedule = newSchedule(clock.nowMs(), dice)
-    this.#missed = new MissedDigests(ports, {
-      overdue: () => this.#overdueSites(),
+    this.#missed = new MissedDigests({
       receive: ({ ageMs, author, frame }) => {
         const arrival = this.#arrivalFrom(author)
         const then = { ...arrival, nowMs: arrival.nowMs - ageMs }
-        return this.#judge('digest', () => receiveCompactDigest(this.#reports, frame, then)) === 'accept'
+        this.#judge('digest', () => receiveCompactDigest(this.#reports, frame, then))
       },
       rpc: deps.rpc,
     })
@@ -179,11 +172,6 @@ export class Observation {
     const { broadcast, clock, dice } = this.#ports
     const { mesh, site } = this.#config.identity
     broadcast.subscribe(siteTopic(mesh, site), (from, frame) => this.#receiveSample(from, frame))
-    broadcast.subscribe(meshTopic(mesh), (from, frame) =>
-      this.#judge('digest', () =>
-        receiveDigest(this.#reports, digest.decode(frame), this.#arrivalFrom(from)),
-      ),
-    )
     broadcast.subscribe(compactTopic(mesh), (from, frame) =>
       this.#judge('digest', () => receiveCompactDigest(this.#reports, frame, this.#arrivalFrom(from))),
     )
@@ -201,13 +189,11 @@ export class Observation {
       for (const effect of stepSchedule(this.#schedule, { kind: 'tick', nowMs, isLeader }, dice))
         this.#publish(effect)
     })
-    this.#missed.start()
   }
 
   stop(): void {
     this.liveness.stop()
     this.#comparisons.stop()
-    this.#missed.stop()
     this.#tasks.stop()
   }
 
@@ -237,8 +223,7 @@ export class Observation {
   #speaksForSite(nowMs: number): boolean {
     const { mesh, site } = this.#deps.agreement
     if (site.role === 'leader') return true
-    if (this.#isLedFromInside() || nowMs - this.#ledMs < LEADERLESS_MS || mesh.level < COMPACT_DIGESTS)
-      return false
+    if (this.#isLedFromInside() || nowMs - this.#ledMs < LEADERLESS_MS) return false
     // Skip hosts that do not have the site's log yet, because they would report a site without VMs.
     const [first] = peersOfSite(mesh.state, this.#config.identity.site).filter(
       (peer) =>
@@ -293,21 +278,6 @@ export class Observation {
   /** Asks the author of a site's digest for a digest with the current load. */
   refresh(author: PeerId, done: () => void): void {
     this.#missed.refresh(author, done)
-  }
-
-  /**
-   * Returns the sites whose digest is overdue. Below the feature level COMPACT_DIGESTS it returns none, because the
-   * next digests follow soon. From QUIET on no digest is ever due, and comparisons.ts finds the missing digests.
-   */
-  #overdueSites(): string[] {
-    const { level, state } = this.#deps.agreement.mesh
-    if (level < COMPACT_DIGESTS || level >= QUIET) return []
-    const { site: own } = this.#config.identity
-    return overdueSites(
-      this.#reports,
-      [...admittedBySite(state.peers).keys()].filter((site) => site !== own),
-      this.#ports.clock.nowMs(),
-    )
   }
 
   /**
@@ -409,7 +379,7 @@ export class Observation {
     })
   }
 
-  #arrivalFrom(from: PeerId): Parameters<typeof receiveDigest>[2] {
+  #arrivalFrom(from: PeerId): Parameters<typeof receiveCompactDigest>[2] {
     const { peers } = this.#deps.agreement.mesh.state
     return { from, nowMs: this.#ports.clock.nowMs(), siteOf: (peer) => peers[peer]?.site }
   }
@@ -450,25 +420,17 @@ export class Observation {
     else drivers.guests.usage((usage) => publishSample(usage.ok ? usage.value : []))
   }
 
-  /**
-   * Publishes the site's digest. An `early` digest, or any digest from the feature level QUIET on, is published only if
-   * more than its measurements has changed.
-   */
+  /** Publishes the site's digest, unless only its measurements have changed and the other peers have it. */
   #publishDigest(own: Digest, early: boolean): void {
     const { broadcast, clock, dice } = this.#ports
     const { mesh } = this.#config.identity
-    const { level } = this.#deps.agreement.mesh
     const facts = factsOf(own)
     if (facts === this.#digestedFacts && (early || this.#isHeldByAll())) return
     this.#digestedFacts = facts
-    // Peers of older releases read only uncompacted digests, and consider a site silent after STALE_MS.
-    const isCompact = level >= COMPACT_DIGESTS
-    const { frame, spacingMs } = isCompact ? this.#compact(own) : { frame: frameOfDigest(own), spacingMs: 0 }
-    if (level >= QUIET) {
-      this.#published = own
-      receiveCompactDigest(this.#reports, frame, this.#arrivalFrom(this.#self))
-    }
-    broadcast.publish(isCompact ? compactTopic(mesh) : meshTopic(mesh), frame)
+    const { frame, spacingMs } = this.#compact(own)
+    this.#published = own
+    receiveCompactDigest(this.#reports, frame, this.#arrivalFrom(this.#self))
+    broadcast.publish(compactTopic(mesh), frame)
     stepSchedule(this.#schedule, { kind: 'published', nowMs: clock.nowMs(), spacingMs }, dice)
   }
 
@@ -487,9 +449,8 @@ export class Observation {
   }
 
   #compact(own: Digest): ReturnType<typeof compactFrameOf> {
-    const { level, state } = this.#deps.agreement.mesh
-    const sites = sitesByName(state.sites).size
-    return compactFrameOf(coarse(own, sites), sites, level >= QUIET)
+    const sites = sitesByName(this.#deps.agreement.mesh.state.sites).size
+    return compactFrameOf(coarse(own, sites), sites)
   }
 
   /** Returns the connected peers of other sites. */

@@ -3,7 +3,7 @@
  * a digest of the site for the mesh.
  */
 import { printEpoch } from '../../protocols/epoch.ts'
-import { FEATURE_LEVEL, FLEETS } from '../../protocols/features.ts'
+import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import {
   DIGEST_VMS_MAX,
@@ -363,7 +363,7 @@ export function ownDigest(
     ...header,
     site,
     term: agreement.site.status().term,
-    ...(agreement.site.level >= FLEETS && { level: FEATURE_LEVEL }),
+    level: FEATURE_LEVEL,
     versions,
     peers: peers.length,
     peersAlive: peers.filter(isAlive).length,

@@ -4,8 +4,8 @@
  *
  * Every digest goes to every peer of the mesh, so the sites share one bandwidth budget, DIGEST_BYTES_PER_S. A digest
  * uses up its site's share for a time that grows with its length and the number of sites (`spacingMs`), and the next
- * digest follows after that. Changes may be published up to DIGESTS_AHEAD_MAX digests ahead of the share. From the
- * feature level QUIET on, a digest that is due is published only if more than its measurements has changed.
+ * digest follows after that. Changes may be published up to DIGESTS_AHEAD_MAX digests ahead of the share. A
+ * digest that is due is published only if more than its measurements has changed.
  *
  * A rollout waits for the reports of its sites, so the first digest with each result of a revision does not count
  * against the share.
@@ -175,18 +175,13 @@ export const frameOfDigest = (full: Digest): Uint8Array =>
   )
 
 /**
- * Returns the compact frame of a digest, which includes the time until the next digest, and the time for which the
- * frame uses up the site's share of the bandwidth.
+ * Returns the compact frame of a digest, and the time for which the frame uses up the site's share of the bandwidth.
+ * The frame is marked as quiet, so that no peer expects the next digest before a change.
  */
-export function compactFrameOf(
-  full: Digest,
-  sites: number,
-  isQuiet = false,
-): { frame: Uint8Array; spacingMs: number } {
+export function compactFrameOf(full: Digest, sites: number): { frame: Uint8Array; spacingMs: number } {
   const whole = digest.decode(frameOfDigest(full))
   const spacingMs = spacingOf(pack(whole, DIGEST_MS).length, sites)
-  const everyMs = isQuiet ? DIGEST_MS_MAX : Math.round(Math.max(DIGEST_MS, spacingMs))
-  return { frame: pack(whole, everyMs, isQuiet), spacingMs }
+  return { frame: pack(whole, DIGEST_MS_MAX, true), spacingMs }
 }
 
 function fitting<T>(codec: Codec<T>, full: T, shrink: (each: T) => T): Uint8Array {

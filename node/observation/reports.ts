@@ -68,12 +68,6 @@ export function receiveSample(
   return keepNewest(reports.samples, sample.author, sample, arrival, order)
 }
 
-export function receiveDigest(reports: Reports, digest: Digest, arrival: Arrival): Verdict {
-  const { author, life, sequence, site, term, wallMs } = digest
-  const head = { author, life, sequence, site, term, everyMs: 0, ...(wallMs !== undefined && { wallMs }) }
-  return receiveReport(reports, { ...head, digest }, arrival)
-}
-
 /**
  * Stores a compact digest if it is its site's newest. For a forwarded digest, `arrival.from` is its author and
  * `arrival.nowMs` the time at which the author sent it.
@@ -217,13 +211,6 @@ export function earlierEpoch({ earlierDigests }: Reports, site: string, vm: VmId
   const earlier = earlierDigests.get(site)
   return earlier && open(earlier)?.vms.find(({ id }) => id === vm)?.epoch
 }
-
-/** Returns those of `sites` that have no digest here, or whose next digest should have arrived. */
-export const overdueSites = ({ digests }: Reports, sites: readonly string[], nowMs: number): string[] =>
-  sites.filter((site) => {
-    const last = digests.get(site)
-    return last === undefined || nowMs - last.atMs > Math.max(STALE_MS, 1.5 * last.value.everyMs)
-  })
 
 export type Forwarded = { readonly author: PeerId; readonly ageMs: number; readonly frame: Uint8Array }
 

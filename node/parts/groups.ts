@@ -35,7 +35,7 @@ import { uniqueName } from '../state/peer-names.ts'
 import { isWitness, type SiteState } from '../state/site.ts'
 import type { Network } from './network.ts'
 import type { Knowledge } from '../cluster/agreement/candidate-survey.ts'
-import { BASELINE_LEVEL, QUIET } from '../../protocols/features.ts'
+import { BASELINE_LEVEL } from '../../protocols/features.ts'
 import { hasLimitedSites, isTrusted } from '../state/site-rights.ts'
 import { isResting } from '../state/sleep.ts'
 import { hostFleetOf } from '../state/mesh-fleets.ts'
@@ -208,8 +208,8 @@ export class Groups {
         )
       },
       mayRest: (group) => {
-        const { level, name, state } = this.agreement.mesh
-        return group === name && level >= QUIET && admittedBySite(state.peers).size > 1
+        const { name, state } = this.agreement.mesh
+        return group === name && admittedBySite(state.peers).size > 1
       },
       knownOutside: (group) => {
         const isMesh = group === this.agreement.mesh.name

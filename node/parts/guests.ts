@@ -3,7 +3,6 @@
  * from and to other hosts, and present them to a recovered group that lacks their records.
  */
 import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
-import { OWNED_FACTS } from '../../protocols/features.ts'
 import type { Grant } from '../../storage/records.ts'
 import type { Border } from '../api/signers/border.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
@@ -355,7 +354,6 @@ export class Guests {
       placedHere: () => this.#placedHere(),
       position: ({ askedMs, id, version = [] }) => {
         const position = { generation: site.generation, index: site.appliedIndex }
-        if (site.level < OWNED_FACTS) return position
         const membership = membershipIn(site.state, id)
         return {
           ...position,

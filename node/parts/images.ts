@@ -4,7 +4,6 @@
  */
 import { type Exempt, ListUpkeep } from '../../migration/block-dedup/list-upkeep.ts'
 import { afterListing, type Blocks } from '../../migration/block-dedup/bases.ts'
-import { DISKS_HELD_ONCE, POINTS } from '../../protocols/features.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { Jobs } from '../toolkit/jobs/jobs.ts'
@@ -96,9 +95,6 @@ export class Images {
         )
         .map(({ id, site: of }) => ({ peer: id, site: of, rttMs: transport.rttMs(id) }))
     }
-    // Below the feature level POINTS, the peer may be rolled back to a release that cannot read shared manifests.
-    ports.manifests.shareWhile(() => agreement.site.level >= POINTS)
-    ports.chunks.linkWhile?.(() => agreement.site.level >= DISKS_HELD_ONCE)
     const exempt = (): Exempt => {
       const { isOlder, newest } = this.retention.pointImages()
       const unwanted = new Set([...newest, ...this.downloads.derived()])

@@ -11,11 +11,13 @@ import { driverOf, QEMU, isOfProgram } from '../vm/runtimes.ts'
 
 type Layout = NonNullable<VmSpec['machine']>
 
-/** @param latest The newest layout that the peers of other sites know. */
-export function withMachine({ machine, ...spec }: NewSpec, hosts: readonly Host[], latest: Layout): VmSpec {
+/** The newest machine layout. Every peer knows it, so a VM with it can move to any site. */
+export const LATEST_LAYOUT = 5
+
+export function withMachine({ machine, ...spec }: NewSpec, hosts: readonly Host[]): VmSpec {
   if (isOfProgram(spec)) return { ...spec, cpuModel: BASE_MODEL }
   const all = hosts.filter(hasSay).map(({ published }) => published?.abilities)
-  const layout = machine ?? (Math.max(layoutNeededBy(spec), commonLayout(all, latest)) as Layout)
+  const layout = machine ?? (Math.max(layoutNeededBy(spec), commonLayout(all)) as Layout)
   const hasLevel =
     layout >= LEVELS_SINCE_LAYOUT && all.every((has) => has?.cpuLevels?.includes(DEFAULT_LEVEL))
   const cpuModel =
@@ -41,8 +43,8 @@ function layoutNeededBy(spec: NewSpec): Layout {
  * Returns the newest machine layout that all hosts have. Layouts after the first need a host with a CPU of the level
  * x86-64-v2.
  */
-function commonLayout(all: readonly (Abilities | undefined)[], latest: Layout): Layout {
+function commonLayout(all: readonly (Abilities | undefined)[]): Layout {
   if (!all.some((has) => has?.v2 === true)) return 1
   const isCommon = (layout: Layout): boolean => all.every((has) => has?.machines.includes(layout))
-  return ([5, 4, 3, 2] as const).find((layout) => layout <= latest && isCommon(layout)) ?? 1
+  return ([LATEST_LAYOUT, 4, 3, 2] as const).find(isCommon) ?? 1
 }

@@ -7,7 +7,6 @@
  * Invariant: nothing is presented while a grant is being written, so no grant from the old log can appear afterwards.
  */
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
-import { OWNED_FACTS } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { partsAhead } from '../../protocols/record-version.ts'
@@ -38,10 +37,8 @@ export function presentToSite(
   { host, generation, held }: Presented,
   done: Done<unknown>,
 ): void {
-  const { askedMs: _askedMs, membership: _membership, version: _version, ...unversioned } = held
-  const record = agreement.site.level >= OWNED_FACTS ? held : unversioned
   agreement.proposeSite(
-    transition(agreement.site, { kind: 'present-grant', generation, host, ...record }),
+    transition(agreement.site, { kind: 'present-grant', generation, host, ...held }),
     done,
   )
 }
@@ -81,7 +78,7 @@ export function isAheadOfLog(
   const record = site.state.vms[grant.vm]
   if (grant.generation === site.generation) return false
   if (record?.host !== self || compareEpochs(record.epoch, grant.epoch) !== 0) return false
-  if (site.level >= OWNED_FACTS && grant.version !== undefined)
+  if (grant.version !== undefined)
     return (
       partsAhead(grant.version, record.version).size > 0 || (!record.version && !isSameRecord(grant, record))
     )
@@ -191,10 +188,10 @@ export class HostReport {
 
   /** Returns the VMs that this host has deleted and that the site's log still has, marked as being deleted. */
   #lostDeletions(): HeldInSite[] {
-    const { level, state } = this.#deps.agreement.site
+    const { state } = this.#deps.agreement.site
     return this.#givenUp().flatMap(({ epoch, isDeleted, vm }): HeldInSite[] => {
       const record = state.vms[vm]
-      if (level < OWNED_FACTS || !isDeleted || !record || compareEpochs(record.epoch, epoch) > 0) return []
+      if (!isDeleted || !record || compareEpochs(record.epoch, epoch) > 0) return []
       return [
         {
           version: [],

@@ -4,7 +4,7 @@
  */
 import type { SingleFlight } from '../base/single-flight.ts'
 import { specOf } from '../vm/stored-spec.ts'
-import { type UserDataDependencies, withholds } from './user-data.ts'
+import type { UserDataDependencies } from './user-data.ts'
 import { userDataIn } from '../vm/withheld-user-data.ts'
 
 /**
@@ -15,7 +15,6 @@ export function extractUserData(
   { agreement, self, userData, vms }: UserDataDependencies,
   proposals: SingleFlight,
 ): void {
-  if (!withholds(agreement)) return
   for (const vm of Object.values(agreement.site.state.vms)) {
     if (vm.host !== self || vm.move !== undefined || vms.grantOf(vm.id) === undefined) continue
     const move = agreement.mesh.state.moves[vm.id]

@@ -1,7 +1,6 @@
 /** Decides when a host keeps cloud-init's user data in a file (node/vm/withheld-user-data.ts explains why it does). */
 import type { Clock } from '../../protocols/clock.ts'
 import { elapsedMs } from '../../protocols/dates.ts'
-import { USER_DATA } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
@@ -17,10 +16,6 @@ export type UserDataDependencies = {
   readonly userData: UserDataFiles
   readonly vms: Pick<Vms, 'grantOf'>
 }
-
-/** Whether every member of the mesh's and the site's Raft groups supports specs without cloud-init user data. */
-export const withholds = ({ mesh, site }: Pick<Agreement, 'mesh' | 'site'>): boolean =>
-  mesh.level >= USER_DATA && site.level >= USER_DATA
 
 /** Deletes old user data files that belong to no VM. Called once the guests of this host are known. */
 export function deleteUnusedUserData({ agreement, clock, userData, vms }: UserDataDependencies): void {

@@ -22,11 +22,6 @@ export type Loop<C> = {
   /** Whether the loop continues on a peer that was removed from its mesh, to serve the guests that still run there. */
   readonly outlastsRemoval?: true
   /**
-   * The feature level that the loop needs. It applies to the mesh's group for a `mesh-leader` loop, and otherwise to
-   * the site's group.
-   */
-  readonly level?: number
-  /**
    * Returns whether the loop has work, or a list of keys that each need their own calls of `run`. It is called after
    * each change of replicated state or of a guest, after each `run` and every LOOK_MS, so it must be cheap. A loop that
    * watches the time stays due.
@@ -73,7 +68,7 @@ export type LoopFailure = {
   readonly isFailing: boolean
 }
 
-type Group = { readonly role: string; readonly level: number }
+type Group = { readonly role: string }
 type Peer = {
   readonly agreement: { readonly mesh: Group; readonly site: Group }
   readonly bugs: Pick<Bugs, 'runner'>
@@ -219,11 +214,11 @@ class RunningLoop<C extends Peer> {
   }
 
   #dueKeys(): readonly string[] {
-    const { due, end, level = 0, on, outlastsRemoval } = this.row
+    const { due, end, on, outlastsRemoval } = this.row
     const { agreement, isReady, isStarted } = this.#context
     const group = on === 'mesh-leader' ? agreement.mesh : agreement.site
     const mayAct = outlastsRemoval ? isStarted() : isReady()
-    const isActive = mayAct && group.level >= level && (on === 'every-peer' || group.role === 'leader')
+    const isActive = mayAct && (on === 'every-peer' || group.role === 'leader')
     if (this.#wasActive && !isActive) end?.(this.#context)
     this.#wasActive = isActive
     const keys = isActive && due(this.#context)

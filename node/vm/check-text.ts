@@ -31,8 +31,6 @@ export function serverOf(check: string): ServerCheck | undefined {
   return tcp === undefined ? { port, path } : { port }
 }
 
-export const hasPrefix = (check: string): boolean => /^(exec|in):/.test(check)
-
 /**
  * Returns the command line of a check, and the sidecar in which it runs.
  * @param os The guest's operating system. Windows has another shell.

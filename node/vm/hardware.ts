@@ -51,7 +51,7 @@ export function withImpliedFirmware(written: Readonly<Record<string, unknown>>):
 }
 
 /** Returns the paths of the keys with which a spec asks for non-default virtual hardware. */
-export const hardwareKeys = (spec: Written): Path[] => [
+const hardwareKeys = (spec: Written): Path[] => [
   ...(['os', 'tpm', 'secureBoot', 'uuid'] as const).flatMap((key) =>
     spec[key] === undefined ? [] : [[key]],
   ),

@@ -54,7 +54,6 @@ import { fleetReport } from '../fleets.ts'
 import { readCause } from '../causes.ts'
 
 export const siteTopic = (mesh: string, site: string): string => `/godwit/${mesh}/site/${site}/1`
-export const meshTopic = (mesh: string): string => `/godwit/${mesh}/sites/1`
 /** Returns the topic for compressed digests (compact-digest.ts). */
 export const compactTopic = (mesh: string): string => `/godwit/${mesh}/sites/2`
 

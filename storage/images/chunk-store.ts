@@ -75,11 +75,6 @@ export type ChunkStore = {
    * reading either chunk.
    */
   patches?(pairs: readonly (readonly [ChunkId, ChunkId])[], done: Done<(StoredPatch | undefined)[]>): void
-  /**
-   * Sets the condition for storing chunks as patches on other chunks, or as references into disks' files. Until it is
-   * first true, the store writes only whole frames, which earlier releases can read.
-   */
-  linkWhile?(isAllowed: () => boolean): void
 }
 
 /** The damaged chunks, and the wall-clock time at which the latest damage was found. */
@@ -196,11 +191,6 @@ export type ManifestStore = {
    * equal size, the cost is proportional to the hashes that are set. The base may be deleted at any time.
    */
   derive(base: Manifest, size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void
-  /**
-   * Sets the condition for sharing pages between manifests. While it is false, `derive` copies its base, in the format
-   * that earlier releases can read.
-   */
-  shareWhile(isAllowed: () => boolean): void
   /**
    * Starts or resumes receiving the manifest with this Merkle tree. Groups of chunk hashes from an earlier attempt are
    * kept, even across restarts. The caller verifies new groups.

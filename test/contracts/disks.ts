@@ -78,7 +78,6 @@ class Host {
     const patiently: Until = (condition) => until(condition, MERGE_MS)
     const upkeep = disks.upkeep as Upkeep
     const mark = (done: Done<ChunkNames>): void => markChunks(manifests, done)
-    chunks.linkWhile?.(() => true)
     upkeep.follow({
       mark,
       imagesByOwner: () => ({ own: disks.neededImages(vm), others: [] }),

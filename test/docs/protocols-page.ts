@@ -1,12 +1,9 @@
 /** Prints docs/internals/protocols.md from the catalogue of conversations and the table of features. */
 import { humanBytes } from '../../protocols/amounts.ts'
 import { type Conversation, CONVERSATIONS } from '../../protocols/catalogue.ts'
-import { FEATURES } from '../../protocols/features.ts'
-import { BAD_FRAMES_PER_MINUTE_MAX } from '../../protocols/limits.ts'
+import { BASELINE_LEVEL, FEATURES } from '../../protocols/features.ts'
+import { BAD_FRAMES_PER_MINUTE_MAX, BASELINE_SILENCE_MS, PROPOSE_MS } from '../../protocols/limits.ts'
 import { inline } from './table-cell.ts'
-
-/** The level of the last release. The page lists only the features above it. */
-const RELEASED_LEVEL = 45
 
 export function protocolsPage(): string {
   const own = CONVERSATIONS.filter(({ over }) => over !== 'library' && over !== 'multicast')
@@ -14,7 +11,7 @@ export function protocolsPage(): string {
     CONVERSATIONS.filter(({ over }) => over === way)
       .map(({ id }) => `\`${id}\``)
       .join(', ')
-  const newer = FEATURES.filter(({ level }) => level > RELEASED_LEVEL)
+  const newer = FEATURES.filter(({ level }) => level > BASELINE_LEVEL)
   return `<!-- Printed from protocols/catalogue.ts and protocols/features.ts by \`npm run docs\`. Change it there. -->
 
 # Protocols
@@ -49,7 +46,7 @@ Raft logs are declared in \`node/state/mesh-commands/\` and \`node/state/site-co
 
 ## Compatibility
 
-Peers of several versions work in one mesh. An older peer reads as much of a message as it knows:
+A release works in one mesh with the release before it. An older peer reads as much of a message as it knows:
 
 | a newer peer sends | an older peer |
 |---|---|
@@ -57,9 +54,6 @@ Peers of several versions work in one mesh. An older peer reads as much of a mes
 | a new kind of message, request or option, or a new value that a decision depends on | answers \`UNSUPPORTED\` or drops the message, and counts no bad frame |
 | a new value, a longer text or a longer list that only informs | reads \`unknown\`, or cuts it to its own limit |
 | a new failure | shows the sentence that comes with it |
-
-Peers of the first release count anything unknown as a bad frame. So every later addition has its own protocol id, optional field or
-feature level.
 
 ## Features
 
@@ -73,11 +67,26 @@ has a *feature level*, and each group has a level that never falls.
   and continues after its upgrade. A new peer that does not know the mesh's level cannot join.
 
 A command that needs a higher level fails with \`FEATURE_OFF\`, which names the feature. The [changelog](../../CHANGELOG.md) gives the level of
-each release, and [protocols/features.ts](../../protocols/features.ts) has the exact rules and all levels. These are newer than the last release:
+each release, and [protocols/features.ts](../../protocols/features.ts) has the exact rules. These levels are above the baseline:
 
 | level | feature | until a group has this level |
 |---|---|---|
 ${newer.map(({ level, name, until }) => `| ${level} | ${name} | ${until} |`).join('\n')}
+
+### The baseline
+
+Level ${BASELINE_LEVEL}, that of release 0.3.0, is the *baseline*. Only the state machines know the rules of lower levels. They keep them for good,
+because members stop at different entries, and because old logs, copies and snapshot files can arrive years later. All other code takes
+the baseline for granted. A group is below it when it is new, or when an older release wrote its log. Then:
+
+- A peer holds its own proposals, and fails them with \`FEATURE_OFF\` after ${PROPOSE_MS / 1_000} s, or with \`NO_LEADER\` if the group has no leader.
+  Drains, removals, starts, stops and takeovers pass. A leader still takes the proposals of older peers.
+- The leader passes over a peer that has been silent for ${BASELINE_SILENCE_MS / 60_000} minutes, once a majority has reported the baseline. It never
+  passes over a peer that reports less. Later levels wait for every member.
+- The entry that raises the level is the migration: it takes effect at the same index on every member.
+
+A peer sends no requests to peers before 0.3.0, and does not admit them. The [rules for hosts](../reference/rules/hosts.md#below-level-45) say which
+upgrades are refused.
 `
 }
 

@@ -16,7 +16,7 @@ const RELEASES = {
   offline: `sed -i '/^PrivateTmp/a PrivateNetwork=yes' usr/lib/systemd/system/godwit.service`,
   /** It knows one more feature level. */
   newer: `cd usr/lib/godwit; rm godwit.bundle
-    sed -i '/^export const FEATURE_LEVEL/i FEATURES.push({ level: FEATURES.length + 1, name: "next", until: "" })' protocols/features.js
+    sed -i '/^export const FEATURE_LEVEL/i FEATURES.push({ level: BASELINE_LEVEL + FEATURES.length, name: "next", until: "" })' protocols/features.js
     node -e 'const p = require("./package.json"); p.featureLevel++; require("fs").writeFileSync("package.json", JSON.stringify(p))'`,
 }
 export type Release = keyof typeof RELEASES

@@ -4,7 +4,6 @@ import { VERSION } from '../../node/base/version.ts'
 import { runCli } from '../../node/cli/program.ts'
 import { CONTROL_MAJOR } from '../../node/endpoints/control/protocol.ts'
 import { type Answer, type Method, OPERATIONS } from '../../node/rpc/operations.ts'
-import { IMAGE_COPIES } from '../../protocols/features.ts'
 import { LOST_MS } from '../../protocols/limits.ts'
 import { must, ok } from '../../protocols/outcome.ts'
 import { fakeIo } from '../node/cli/support.ts'
@@ -266,12 +265,8 @@ test.serial('a sleeping keeper counts, and a sleeping host is not chosen', async
   t.regex(await mesh.type('image pin base --copies 3'), /^7 .*bb-2 is asleep/s)
 })
 
-test.serial('below the level of copies a pin is refused, and a fleet still replaces a keeper', async (t) => {
-  const older = { levelMax: IMAGE_COPIES - 1 }
-  const mesh = new Keepers(site('aa', 3, older), site('bb', 1, older), site('cc', 1, older))
-  t.regex(await mesh.type('image pin base --copies 2'), /^4 .*copies of images/)
-  t.regex(await mesh.type('image pin base'), /^0 /)
-  t.regex(await mesh.type('image unpin base'), /^0 .*pinned: +no/s)
+test.serial('a fleet replaces a keeper that was removed', (t) => {
+  const mesh = new Keepers(site('aa', 3), site('bb', 1), site('cc', 1))
   publish(mesh, { sites: {}, template: { vm: { disks: [{ image: 'base' }] } } })
   mesh.run(5_000)
   t.is(mesh.keepers('fleet'), 'aa-1 bb-1 cc-1')

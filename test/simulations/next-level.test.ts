@@ -2,7 +2,7 @@
 import { registerHooks } from 'node:module'
 import test from 'ava'
 
-const NEXT = 'FEATURES.push({ level: FEATURES.length + 1, name: "next", until: "" })'
+const NEXT = 'FEATURES.push({ level: BASELINE_LEVEL + FEATURES.length, name: "next", until: "" })'
 
 registerHooks({
   load(url, context, next) {

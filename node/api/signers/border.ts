@@ -10,7 +10,6 @@
  */
 import { createHmac } from 'node:crypto'
 import { parseJson } from '../../../protocols/ask/answers.ts'
-import { FLEETS } from '../../../protocols/features.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { CHALLENGE_MS, REQUEST_KEYS_MAX, SIGNATURES_KEPT_MAX } from '../../../protocols/limits.ts'
@@ -61,7 +60,7 @@ export class Border {
     if (!this.isClosed) return false
     const { agreement, config } = this.#context()
     const { hosts, invitations, witness } = agreement.site.state
-    if (hosts[config.identity.peer] === undefined || agreement.site.level < FLEETS) return false
+    if (hosts[config.identity.peer] === undefined) return false
     if (hosts[peer] || invitations?.[peer] || (agreement.site.isMember(peer) && peer !== witness))
       return false
     if (this.#vouched.values().some((known) => known.includes(peer))) return false

@@ -6,7 +6,6 @@
 import { isPostdated } from '../../../protocols/dates.ts'
 import { compareHomes } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { OWNED_FACTS } from '../../../protocols/features.ts'
 import { MESH, type MeshCommand } from '../../state/mesh-machine.ts'
 import { homeOf, type MeshState, peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { isUnheard } from '../../state/recovery.ts'
@@ -132,7 +131,7 @@ export function refusesMisdated(
   command: MeshCommand,
   nowMs: number,
 ): Failure | undefined {
-  if (command.kind !== 'peer-update' || mesh.level < OWNED_FACTS) return undefined
+  if (command.kind !== 'peer-update') return undefined
   const { nowMs: datedMs = 0, peer, signers = [] } = command
   const dropsSigner = mesh.state.peers[peer]?.signers?.some((key) => !signers.includes(key))
   if (!dropsSigner || !(isPostdated(datedMs, nowMs) || isPostdated(nowMs, datedMs))) return undefined

@@ -9,7 +9,6 @@
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import { answerOf } from '../../../protocols/codec.ts'
-import { FIRST_RELEASE_LEVEL } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { REQUEST_MS } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
@@ -249,11 +248,7 @@ class GroupSelection {
   }
 
   knownOutside(): number {
-    const levels = this.#survey.spares().map((peer) => {
-      const answer = this.#survey.answers.get(peer)
-      return answer === undefined ? 0 : (answer.level ?? FIRST_RELEASE_LEVEL)
-    })
-    return Math.min(...levels)
+    return Math.min(...this.#survey.spares().map((peer) => this.#survey.answers.get(peer)?.level ?? 0))
   }
 
   places(): VoterPlaces {

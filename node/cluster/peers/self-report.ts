@@ -3,7 +3,6 @@
  * its site's state. Each is proposed again until the replicated value matches.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { QUIET, FLEETS, OWNED_FACTS, RUNTIMES } from '../../../protocols/features.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Drivers } from '../../drivers/drivers.ts'
@@ -30,9 +29,9 @@ export function publishPeer(
   if (record === undefined) return
   const current = transport.addresses().slice(0, ADDRESSES_MAX)
   const addresses = current.length === 0 ? record.addresses : current
-  const metered = own.metered && agreement.mesh.level >= QUIET
+  const { metered } = own
   const budget = metered ? own.budget : undefined
-  const signers = own.signers?.length && agreement.mesh.level >= FLEETS ? [...own.signers] : undefined
+  const signers = own.signers?.length ? [...own.signers] : undefined
   if (
     isDeepStrictEqual(
       [record.addresses, record.metered === true, record.budget, record.signers],
@@ -48,7 +47,7 @@ export function publishPeer(
       ...(metered && { metered }),
       ...(budget && { budget }),
       ...(signers && { signers }),
-      ...(record.signers && agreement.mesh.level >= OWNED_FACTS && { nowMs: time().nowMs }),
+      ...(record.signers && { nowMs: time().nowMs }),
     },
     () => {},
   )
@@ -67,8 +66,7 @@ export function publishCapacity(
   // this saves a log entry.
   const probed = accelerator === PROBING ? (record?.driver ?? accelerator) : accelerator
   const driver = isWitness(capacity) ? 'none' : probed
-  const named = Object.keys(devices).length > 0 &&
-    agreement.site.level >= RUNTIMES && { devices: { ...devices } }
+  const named = Object.keys(devices).length > 0 && { devices: { ...devices } }
   const host = {
     id: identity.peer,
     name: identity.peerName,

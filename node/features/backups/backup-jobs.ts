@@ -1,13 +1,11 @@
 /** Holds the helpers that all backup jobs share. */
 import type { Failure } from '../../../protocols/errors.ts'
-import { POINTS } from '../../../protocols/features.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import type { Point } from '../../../protocols/points.ts'
 import type { Backup, Task } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { JobKind } from '../../rpc/job-kinds.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
-import { usePoint, whyUnsupported } from '../points/point-jobs.ts'
+import { usePoint } from '../points/point-jobs.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context } from './context.ts'
 
@@ -33,9 +31,6 @@ export function taskOf(job: Job, stop = new AbortController()): Task {
   job.atEnd(() => stop.abort())
   return { signal: AbortSignal.any([job.signal, stop.signal]), progress: job.progress, onWait: job.onWait }
 }
-
-export const whyNotRestored = ({ agreement }: Context, point: Point): Failure | undefined =>
-  whyUnsupported(point, 'backup') ?? agreement.site.lacks(POINTS)
 
 /**
  * Reads a backup into this peer's store, within its quota. All data of the backup's recovery point stays there until

@@ -13,8 +13,8 @@ import type { JobView } from '../../rpc/views.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { findVm } from '../../toolkit/lookup.ts'
 import { createFrom } from '../points/copy.ts'
-import { describePoint } from '../points/point-jobs.ts'
-import { readBackup, startVmJob, whyNotRestored } from './backup-jobs.ts'
+import { whyUnsupported, describePoint } from '../points/point-jobs.ts'
+import { readBackup, startVmJob } from './backup-jobs.ts'
 import { type Booted, type Expectation, watchDrillVm } from './drill-watch.ts'
 import { noteOutcome } from './finding-reports.ts'
 import { repositoryAt } from './repository.ts'
@@ -99,7 +99,7 @@ function* testBackup(
   terms: Expectation,
 ): Routine<Booted> {
   const { point } = backup
-  refuseIf(whyNotRestored(context, point))
+  refuseIf(whyUnsupported(point, 'backup'))
   // The backup is verified first, because `readBackup` skips the chunks that this peer already has.
   yield* verify(context, job, place, { backups: [backup], unreadable: [] })
   yield* readBackup(context, job, place, backup)

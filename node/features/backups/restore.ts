@@ -20,8 +20,8 @@ import { endInterrupted, type Job, type JobResult, resumeJob } from '../../toolk
 import { fullNameOf, isHostLost, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
-import { describePoint } from '../points/point-jobs.ts'
-import { readBackup, startVmJob, whyNotRestored } from './backup-jobs.ts'
+import { whyUnsupported, describePoint } from '../points/point-jobs.ts'
+import { readBackup, startVmJob } from './backup-jobs.ts'
 import { planRestore } from './restore-plan.ts'
 import { reviveAt, specHere } from './revival.ts'
 import { findBackup } from './selection.ts'
@@ -45,7 +45,7 @@ function* restore(
   const chosen = yield* findBackup(context, params)
   const { point } = chosen.backup
   const subject = { name: point.name, site: chosen.site }
-  refuseIf(whyNotRestored(context, point))
+  refuseIf(whyUnsupported(point, 'backup'))
 
   if (as !== undefined) {
     refuseIf(whyNotNamed(context, as))

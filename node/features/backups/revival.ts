@@ -18,8 +18,7 @@ import { claimMachine } from '../../toolkit/machine-claims.ts'
 import { revivedSpec } from '../../vm/revived-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
-import { describePoint, pullPoint } from '../points/point-jobs.ts'
-import { whyNotRestored } from './backup-jobs.ts'
+import { whyUnsupported, describePoint, pullPoint } from '../points/point-jobs.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
@@ -45,7 +44,7 @@ export function* reviveAt(
 export const BACKUP_REVIVAL = {
   *'backup.revive'(context, { params: { holder, point, start } }) {
     const { name } = point
-    refuseIf(whyNotRestored(context, point) ?? whyNotNamed(context, name))
+    refuseIf(whyUnsupported(point, 'backup') ?? whyNotNamed(context, name))
     const started = yield* startJob(context, { kind: 'backup-restore', subject: name }, function* (job) {
       yield* pullPoint(context, job, point, [holder])
       return yield* reviveHere(context, job, point, start)

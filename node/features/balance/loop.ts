@@ -8,7 +8,6 @@
  * Invariant: a round that finds the same causes as the current advice writes nothing, neither to the log nor to the
  * journal.
  */
-import { OWNED_FACTS, PLACEMENT } from '../../../protocols/features.ts'
 import { ADVICE_NOTICES_MAX, REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
 import { attemptIsolated, type Routine } from '../../base/routine.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
@@ -40,8 +39,7 @@ const IDLE_TIMES = 20
  */
 const HYSTERESIS = 0.9
 
-export const adviceOf = ({ agreement: { site }, balance }: Context): Advice | undefined =>
-  site.level < PLACEMENT ? balance.advice : site.state.advice
+export const adviceOf = ({ agreement }: Context): Advice | undefined => agreement.site.state.advice
 
 /** The duration of the last planning round, which is undefined before a leader's first round. */
 const lastRound = memory((): { tookMs: number | undefined } => ({ tookMs: undefined }))
@@ -135,17 +133,17 @@ function adviceFor(
     if (faults.size < ADVICE_NOTICES_MAX - cold.length) faults.set(reasonText(reason), problem)
   }
   const notices = [...faults.keys(), ...cold].map(clip)
-  const keys = agreement.site.level >= OWNED_FACTS && { noticeKeys: [...faults.values(), ...cold].map(clip) }
+  const noticeKeys = [...faults.values(), ...cold].map(clip)
   if (steps.length + notices.length === 0 && fault === '') return undefined
   const causes = causesOf(snapshot, { problems, steps })
-  if (standing?.causes === causes) return { ...standing, held, notices, ...keys, fault }
+  if (standing?.causes === causes) return { ...standing, held, notices, noticeKeys, fault }
   return {
     causes,
     atMs: Math.floor(ports.clock.wallMs()),
     steps: steps.slice(0, REBALANCE_STEPS_MAX),
     held,
     notices,
-    ...keys,
+    noticeKeys,
     fault,
   }
 }
@@ -158,11 +156,10 @@ const noticedIn = (advice: Advice | undefined): readonly string[] =>
   advice?.noticeKeys ?? advice?.notices ?? []
 
 function* advise(context: Context, advice: Advice | undefined): Routine {
-  const { agreement, balance, config, ports } = context
+  const { agreement, config, ports } = context
   const before = adviceOf(context)
   if (keyOf(advice) === keyOf(before)) return
-  if (agreement.site.level < PLACEMENT) balance.advice = advice
-  else yield* proposeSite(context, { kind: 'site-advice', ...(advice && { advice }) })
+  yield* proposeSite(context, { kind: 'site-advice', ...(advice && { advice }) })
   const site = config.identity.siteName
   const known = new Set(noticedIn(before))
   const recommended = advice && recommendationOf(agreement.site.state, advice)

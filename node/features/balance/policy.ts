@@ -2,8 +2,7 @@
  * Implements `policy show`, `policy apply` and `policy rollback`. A rollback creates a new version with the content of
  * an earlier version.
  */
-import { PLACEMENT } from '../../../protocols/features.ts'
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { resolved, spelledOut, writtenOf } from '../../placement/policy/site-policy.ts'
 import type { Call } from '../../rpc/call.ts'
@@ -57,7 +56,6 @@ const showCommand = (site: string | undefined): string => `godwit policy show${s
  */
 function* atChangingSite(context: Context, call: Call<Change>): Routine {
   yield* atNamedSite(context, call, { timeoutMs, check: showCommand(call.params.site) })
-  refuseIf(context.agreement.site.lacks(PLACEMENT))
 }
 
 function* change(context: Context, params: Change, policy: Omit<Version, 'version'>): Routine<PolicyView> {

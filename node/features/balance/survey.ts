@@ -2,10 +2,8 @@
  * Collects this site's load and move costs from its hosts, runs the planner, and starts the steps as a job. Both the
  * leader's loop and the commands use it.
  */
-import { PLACEMENT } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
-import { refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import type { Host } from '../../placement/filters.ts'
@@ -99,8 +97,7 @@ export function* startSteps(
   steps: readonly AdvisedStep[],
   { movesCold, policy }: { readonly movesCold: boolean; readonly policy?: number },
 ): Routine<{ job: string }> {
-  const { agreement, config, ports } = context
-  refuseIf(agreement.site.lacks(PLACEMENT))
+  const { config, ports } = context
   return yield* store(context, {
     id: newUlid(ports.clock.wallMs(), ports.dice),
     kind: 'rebalance',

@@ -1,5 +1,4 @@
 /** Brings the order in which a drill's guest has read its disks to the peers that hold the original VM's recovery points. */
-import { EARLY_STARTS } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
@@ -17,7 +16,7 @@ export const DRILL_READS = {
 
 /** Keeps the reads of a drill's clone for the VM `original`. It never fails, because the order only saves time. */
 export function* keepReads(context: Context, clone: VmId, original: VmId): Routine {
-  if (context.agreement.site.level >= EARLY_STARTS) yield* attempt(sendReads(context, clone, original))
+  yield* attempt(sendReads(context, clone, original))
 }
 
 function* sendReads(context: Context, clone: VmId, original: VmId): Routine {

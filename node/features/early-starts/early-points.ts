@@ -1,6 +1,4 @@
 /** The steps by which a failover or a recovery of a site starts a VM before its recovery point has arrived. */
-import type { Failure } from '../../../protocols/errors.ts'
-import { EARLY_STARTS } from '../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -16,10 +14,6 @@ import type { Context } from './context.ts'
  * says why they were awaited although an early start was asked for.
  */
 export type Fetched = Point & { readonly early?: true; readonly notEarly?: string }
-
-/** Refuses an early start while the mesh or this site has peers that do not know early starts. */
-export const whyNotEarly = ({ agreement: { mesh, site } }: Context, early?: boolean): Failure | undefined =>
-  early === true ? (site.lacks(EARLY_STARTS) ?? mesh.lacks(EARLY_STARTS)) : undefined
 
 /** Downloads a recovery point. For an early start, it leaves the download of the disks running. */
 export function* fetchForStart(

@@ -26,7 +26,7 @@ export const START_CHECK = {
     // may have left a machine here that waits for the guest's memory until the failover ends that move.
     const isListening = isDrill || context.vms.moving.mayHaveMachine(vm)
     const lacks = yield* whyNoStartHere(context, { id: vm, spec }, isListening)
-    return lacks ? { lacks: sentenceFor(context, lacks), cause: lacks.cause } : {}
+    return lacks ? { lacks: sentenceFor(lacks), cause: lacks.cause } : {}
   },
 } satisfies Handlers
 

@@ -10,7 +10,6 @@
  * Invariant: the old grant ends only by an entry in the log of its site or of the mesh. Nothing on the lost host is
  * deleted.
  */
-import { PAIRS, POINTS } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
@@ -26,7 +25,7 @@ import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { claimMachine } from '../../toolkit/machine-claims.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { cancelForLostSource } from '../vms/lost-source.ts'
-import { completeness, fetchForStart, whyNotEarly } from '../early-starts/early-points.ts'
+import { completeness, fetchForStart } from '../early-starts/early-points.ts'
 import { findPoint } from '../points/catalog.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { forkedSpec } from '../points/host/forked-spec.ts'
@@ -45,7 +44,6 @@ import type { Context, Handlers } from './context.ts'
 
 export const FAILOVER = {
   *'vm.failover'(context, { params }) {
-    refuseIf(whyNotEarly(context, params.early))
     const plan = yield* planFailover(context, params)
     const { as, host, leavesSite, mode, name, point, recoversAt, site, start, toId } = plan
     if (mode === 'takeover' && !params.force)
@@ -65,7 +63,6 @@ export const FAILOVER = {
 
   *'failover.run'(context, { params }) {
     const { early, fork, from, name: id, start } = params
-    refuseIf(context.agreement.site.lacks(POINTS) ?? whyNotEarly(context, early))
     if (from !== undefined) return yield* recoverSingleVm(context, params, from)
     if (fork) refuseIf(whyNotNamed(context, fork))
     const copy = context.pairs.copies.of(id)
@@ -90,7 +87,7 @@ export const FAILOVER = {
 } satisfies Handlers
 
 function* takeOver(context: Context, job: Job, point: Point): Routine<JobResult> {
-  const { agreement, config, ports } = context
+  const { config, ports } = context
   const vm = yield* secureLostVm(context, job, point)
   const { epoch, id, name } = vm
   const from = uniqueNameOf(context, vm.host)
@@ -100,7 +97,7 @@ function* takeOver(context: Context, job: Job, point: Point): Routine<JobResult>
     atMs: Math.round(ports.clock.wallMs()),
     stateMs: point.atMs,
   } as const
-  const origin = { ...originOf(job.id, point), ...(agreement.site.level >= PAIRS && { takeover }) }
+  const origin = { ...originOf(job.id, point), takeover }
   const terms = { vm: id, epoch, host: config.identity.peer, origin }
   job.phase('starting')
   yield* proposePoint(context, job, point, { kind: 'vm-failover', ...terms })

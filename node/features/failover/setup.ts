@@ -1,7 +1,6 @@
 /** Connects synchronous copies and failover (node/features/failover/pairing/) with the rest of the peer. */
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
-import { PAIRS } from '../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
@@ -273,7 +272,7 @@ function whyNoMajority(deps: Dependencies, isUp: (voter: PeerId) => boolean): Re
 
 function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): Wish | undefined {
   const rule = points.ruleOf(grant)
-  if (!isSynchronous(rule) || grant.deleting || agreement.site.level < PAIRS) return undefined
+  if (!isSynchronous(rule) || grant.deleting) return undefined
   const preferred = (rule.replicas ?? []).flatMap((target) => {
     const holders = holdersFor(agreement.mesh.state, target, { site, host: self })
     return holders.ok ? holders.value.filter((peer) => agreement.site.state.hosts[peer] !== undefined) : []

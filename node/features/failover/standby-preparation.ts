@@ -24,7 +24,6 @@ import { whyNoStartHere } from '../moves/start-here.ts'
 import type { Context, Handlers } from './context.ts'
 import type { Reason } from '../../../protocols/causes.ts'
 import { reasonOf } from '../../base/reasons.ts'
-import { OWNED_FACTS } from '../../../protocols/features.ts'
 
 /**
  * The time that a request waits for the user data and images that a standby needs to start a VM, well within the
@@ -39,8 +38,6 @@ const FIRST_COPY_MS = 24 * 3_600_000
 const LOOK_MS = 250
 /** The pause before a standby checks again that it still has the user data and images that a VM's start needs. */
 const RECHECK_MS = 5_000
-/** Releases up to 0.2.0 refuse an answer with a longer reason. */
-const RELEASED_WHY_MAX = 120
 
 /**
  * The state of fetching one VM's start inputs. `of` identifies the inputs, and `outcome` is the result of the last
@@ -69,16 +66,15 @@ export const STANDBY_PREPARATION = {
     const lacks = (yield* whyNoStartHere(context, vm, isListening)) ?? whyNotBoth(context, vm)
     const fault = outcome?.ok === false ? reasonOf(outcome.failure) : undefined
     return {
-      ...(fault && { fault: sentenceFor(context, fault), cause: fault.cause }),
-      ...(lacks && { lacks: sentenceFor(context, lacks), cause: lacks.cause }),
+      ...(fault && { fault: sentenceFor(fault), cause: fault.cause }),
+      ...(lacks && { lacks: sentenceFor(lacks), cause: lacks.cause }),
       isFetching: outcome === undefined,
     }
   },
 } satisfies Handlers
 
 /** Returns a reason's sentence at a length that all peers of the site accept in an answer. */
-export const sentenceFor = ({ agreement }: Context, { why }: Reason<Words>): string =>
-  shortened(spelled(why), agreement.site.level < OWNED_FACTS ? RELEASED_WHY_MAX : UNPROTECTED_WHY_MAX)
+export const sentenceFor = ({ why }: Reason<Words>): string => shortened(spelled(why), UNPROTECTED_WHY_MAX)
 
 /**
  * Returns a port conflict with an older VM that this standby would take over too. Two VMs of one host can share a port

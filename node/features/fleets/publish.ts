@@ -5,7 +5,6 @@
  */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { FLEETS, UNATTENDED } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { REVISION_HOLDERS, HOLDERS_TRIED_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -134,7 +133,6 @@ function* publish(
   if (fleetNamed(state, name)?.revisions.some((each) => each.file.image === file.image))
     return answer({ isPublished: true })
   const command = publicationOf(context, params, revision, holders)
-  refuseIf(agreement.mesh.lacks(isOfHosts(revision) ? UNATTENDED : FLEETS))
   must(applyMesh({ ...state }, command))
 
   const own = yield* keepHere(context, file, revision)

@@ -1,5 +1,4 @@
 /** Drops the site's record of a fleet that the mesh has deleted, once the fleet's VMs are gone. Runs at a site's leader. */
-import { LAST_COPIES } from '../../../protocols/features.ts'
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
 import { placedIn } from '../../state/fleet-vms.ts'
 import { fleetNamed } from '../../state/mesh-fleets.ts'
@@ -11,7 +10,6 @@ import type { Context } from './context.ts'
 export const DELETED_FLEETS: Loop<Context> = {
   name: 'deleted-fleets',
   on: 'site-leader',
-  level: LAST_COPIES,
   due: (context) => findDeleted(context) !== undefined,
   delayMs: 1_000,
   *run(context) {

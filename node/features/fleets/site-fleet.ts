@@ -4,7 +4,6 @@
  */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
-import { FLEETS, TRANSITIONS } from '../../../protocols/features.ts'
 import type { FleetReport } from '../../../protocols/fleets.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { SOURCES_MAX } from '../../../protocols/limits.ts'
@@ -86,7 +85,6 @@ const memories = memory(() => new Map<string, Memory>())
 export const FLEET_STEPS: Loop<Context> = {
   name: STEPS_LOOP,
   on: 'site-leader',
-  level: FLEETS,
   due: (context) => [...new Set([...fleetNames(context), ...memories(context).keys()])],
   delayMs: SETTLE_MS,
   run(context, name) {
@@ -174,7 +172,6 @@ function factsOf(
     isConfirmed: isConfirmed(own),
     isPaused: isPaused(listed, head),
     stable: (listed && stableOf(listed)?.number) ?? 0,
-    keepsTrials: own.context.agreement.site.level >= TRANSITIONS,
     loads: own.trials.loads,
     hasImages: (host) => own.fetched.has(holding(host, target?.images ?? [])),
     pointOf: (vm) =>

@@ -17,7 +17,6 @@ import { commitEntry } from './site-entries.ts'
 import { type Offer, readOffer } from './site-offers.ts'
 import type { Context } from './context.ts'
 import { shortened } from '../../base/text.ts'
-import { OWNED_FACTS } from '../../../protocols/features.ts'
 
 export const STEPS_LOOP = 'fleet-steps'
 
@@ -123,8 +122,7 @@ export function* publishReport(
   fleet: SiteFleet,
   { code = 'other', why, ...rest }: FleetReport,
 ): Routine<number> {
-  const keepsCodes = own.context.agreement.site.level >= OWNED_FACTS
-  const report = { ...rest, ...(why && { why: shortened(why, 300), ...(keepsCodes && { code }) }) }
+  const report = { ...rest, ...(why && { why: shortened(why, 300), code }) }
   const nowMs = own.context.ports.clock.nowMs()
   // The code `other` covers errors, which may show other numbers at each attempt, so its numbers are ignored. With any
   // other code the numbers name a VM or a revision.

@@ -11,13 +11,6 @@
  * removed peer keeps its grants and disks (design.md, section 3), and may join again with a new token.
  */
 import type { Failure } from '../../../protocols/errors.ts'
-import {
-  MOVES_ACROSS_RECOVERIES,
-  REMOVED_TOKENS,
-  REMOVERS,
-  SITE_RIGHTS,
-  WAYS_BACK,
-} from '../../../protocols/features.ts'
 import { must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep } from '../../base/routine.ts'
 import { isRemoved, peersOfSite } from '../../state/mesh.ts'
@@ -145,7 +138,6 @@ function* declareStolen(
   stolenMs: number,
   dryRun: boolean,
 ): Routine<RemovalView> {
-  refuseIf(context.agreement.mesh.lacks(WAYS_BACK))
   const view = {
     ...namingPeers(context, { peer: host.id }),
     peerId: host.id,
@@ -160,7 +152,7 @@ function* declareStolen(
 }
 
 function checkTheft(context: Context, { id, name }: FoundPeer): void {
-  refuseIf(context.agreement.mesh.lacks(SITE_RIGHTS) ?? lacksRole(context, 'peer remove --stolen', 'admin'))
+  refuseIf(lacksRole(context, 'peer remove --stolen', 'admin'))
   if (id === context.config.identity.peer)
     refuse({ code: 'USAGE', why: `${name} is this peer`, next: 'the same command on a host that you trust' })
 }
@@ -393,7 +385,7 @@ type Ending = {
 }
 
 const removalOf = (
-  { agreement, observation, ports }: Context,
+  { observation, ports }: Context,
   peer: FoundPeer,
   { orphans, idle, labels, stolenMs }: Ending,
 ): MeshCommand => ({
@@ -402,10 +394,10 @@ const removalOf = (
   nowMs: observation.time().nowMs,
   orphans,
   ...(stolenMs !== undefined && { stolenMs }),
-  ...(labels && agreement.mesh.level >= WAYS_BACK && { labels }),
-  ...(agreement.mesh.level >= REMOVERS && { by: ports.transport.self }),
-  ...(agreement.mesh.level >= REMOVED_TOKENS && { revokes: true }),
-  ...(idle && agreement.mesh.level >= MOVES_ACROSS_RECOVERIES && { idle: true }),
+  ...(labels && { labels }),
+  by: ports.transport.self,
+  revokes: true,
+  ...(idle && { idle: true }),
 })
 
 function* endAdmission(context: Context, peer: FoundPeer, ending: Ending): Routine {

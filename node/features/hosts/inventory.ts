@@ -4,7 +4,6 @@
  *
  * Invariant: a part that could not be confirmed is marked as unconfirmed, and never treated as empty.
  */
-import { LAST_COPIES } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { attempt, type Routine, within } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -165,7 +164,7 @@ function* followHandOver(context: Context, occasion: Occasion): Routine<Answer<'
   const end = yield* handOversAt(context).follow(self, self, () => handOverWhileDrained(context, occasion))
   if (end?.occasion !== occasion) return { copies: [], isBusy: true }
   const { left } = end
-  const why = whyStillNeeded(context, occasion, left)
+  const why = whyStillNeeded(context, left)
   return { copies: namesOf(left).slice(0, NAMED_MAX), ...(why && { why }) }
 }
 
@@ -183,14 +182,11 @@ function* handOverWhileDrained(context: Context, occasion: Occasion): Routine<Ha
  * Returns why this peer cannot leave while it has sole copies that no host has taken, or `undefined` if a warning is
  * enough.
  */
-function whyStillNeeded(context: Context, occasion: Occasion, left: readonly Left[]): string | undefined {
-  const { level, state } = context.agreement.site
+function whyStillNeeded(context: Context, left: readonly Left[]): string | undefined {
+  const { state } = context.agreement.site
   const { peer: self } = context.config.identity
   // The last host of a site need not hand over images, because the site's image catalog ends with that host.
   const isLast = Object.values(state.hosts).every((host) => host.id === self || isWitness(host))
-  // A peer of an older release accepts images only from a host that goes to sleep, so a removal cannot insist on the
-  // hand-over.
-  const mayLoseImages = isLast || (occasion === 'removal' && level < LAST_COPIES)
   const intact = new Set(
     showVms(context)
       .filter((vm) => vm.hostId !== self && hasItsDisks(vm))
@@ -198,7 +194,7 @@ function whyStillNeeded(context: Context, occasion: Occasion, left: readonly Lef
   )
   return left.find(({ kind, what }) => {
     if (kind === 'replica' && what !== undefined && 'point' in what) return !intact.has(what.point.vm)
-    return kind !== 'image' || !mayLoseImages
+    return kind !== 'image' || !isLast
   })?.why
 }
 

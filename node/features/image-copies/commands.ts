@@ -1,7 +1,6 @@
 /** Handles `image pin --copies` and `image copies`. ../images/pin.ts ends a pin. */
-import { IMAGE_COPIES } from '../../../protocols/features.ts'
 import { HOLDERS_TRIED_MAX } from '../../../protocols/limits.ts'
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { many } from '../../../protocols/plural.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { CopiesView } from '../../rpc/views.ts'
@@ -22,7 +21,6 @@ const LEADER_MS = 5_000
 export const COPY_COMMANDS = {
   *'image.copies.set'(context, { params: { copies, dryRun, name } }) {
     const { agreement, config, ports } = context
-    refuseIf(agreement.mesh.lacks(IMAGE_COPIES))
     const found = yield* findPinned(context, name)
     const terms = { ...found, copies, atMs: Math.round(ports.clock.wallMs()) }
     const hosts = possibleKeepers(context, keptPin(context, { ...terms, keepers: [], damaged: [] }))

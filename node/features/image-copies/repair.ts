@@ -7,7 +7,6 @@
  * Before a copy is released, the keepers that stay and that answer look at their stores.
  * The loop sends nothing while the recorded keepers are the chosen ones.
  */
-import { UNATTENDED } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { HOLDERS_TRIED_MAX } from '../../../protocols/limits.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -50,7 +49,6 @@ const refusalsAt = memory<Map<string, Map<PeerId, Refusal>>, Context>(() => new 
 export const KEEPERS: Loop<Context> = {
   name: 'image-keepers',
   on: 'mesh-leader',
-  level: UNATTENDED,
   due(context) {
     const subjects = subjectsOf(context)
     const refusals = refusalsAt(context)

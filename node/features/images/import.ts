@@ -6,7 +6,6 @@
 import { isPeerAddress } from '../../../migration/torrent/magnet.ts'
 import { sourceKind } from '../../../migration/torrent/source.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { RUNTIMES } from '../../../protocols/features.ts'
 import { type Done, must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import { isRegistry } from '../../../storage/images/container-source.ts'
@@ -17,7 +16,7 @@ import type { Params } from '../../rpc/operations.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { transferOutside } from '../../toolkit/outside-transfers.ts'
-import { checkName, listedAs, ownedBy } from './names.ts'
+import { checkName } from './names.ts'
 import { isFull } from './store/quota.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -29,24 +28,21 @@ type OnSize = (contentBytes: number) => void
 
 export const IMAGE_IMPORT = {
   *'image.import'(context, { params }) {
-    refuseIf(containerFault(context, params))
-    yield* checkName(context, params.name, params.replace)
+    refuseIf(containerFault(params))
+    checkName(context, params.name, params.replace)
     const terms = { kind: 'image-import', subject: params.name } as const
     return yield* startJob(context, terms, (job) => importImage(context, job, params))
   },
 } satisfies Handlers
 
-function containerFault(
-  { agreement }: Context,
-  { bwlimit, checksum, container, format, path }: Order,
-): Failure | undefined {
+function containerFault({ bwlimit, checksum, container, format, path }: Order): Failure | undefined {
   if (container === undefined && !isRegistry(path)) return undefined
   const usage = (why: string): Failure => ({ code: 'USAGE', why })
   if (format !== 'auto') return usage('--format is for disks, not for containers')
   if (isRegistry(path) && checksum !== '')
     return usage('a registry takes no --checksum: end the source with @sha256:HEX')
   if (isRegistry(path) && bwlimit !== undefined) return usage('a pull from a registry takes no --bwlimit')
-  return agreement.site.lacks(RUNTIMES)
+  return undefined
 }
 
 function* importImage(context: Context, job: Job, order: Order): Routine<JobResult> {
@@ -65,8 +61,8 @@ function* importImage(context: Context, job: Job, order: Order): Routine<JobResu
     bytes,
     dataBytes,
     ...(container && { container }),
-    ...ownedBy(context, order.project),
-    ...listedAs(context, order.cloud),
+    ...(order.project !== undefined && { project: order.project }),
+    ...(order.cloud && { cloud: order.cloud }),
   }
   yield* proposeSite(context, { kind: 'image-name', ...entry, ...(replace && { replaces: true }) })
   directory.provide(image)

@@ -1,46 +1,30 @@
 /** Handles `image rename` and `image rm`, and validates the names of images. */
 import type { Failure } from '../../../protocols/errors.ts'
-import { levelOf, OWNED_FACTS, SITE_RIGHTS } from '../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, type Routine } from '../../base/routine.ts'
 import { siteCommand } from '../../state/site-machine.ts'
 import { changeSite, proposeSite } from '../../toolkit/logs.ts'
 import { findImage, usersOf } from './catalog.ts'
 import { describeOwner } from './store/references.ts'
 import { isOlder, nameOf, versionsOf } from './store/versions.ts'
 import type { Context, Handlers } from './context.ts'
-import type { CloudImage } from '../../rpc/views.ts'
 import { whyNotWhole } from '../../rpc/exact-names.ts'
 
-/**
- * Fails if an image cannot get this name, before an hour is spent on storing the image. If the site's feature level is
- * too low for the name, the failure is FEATURE_OFF, which lists the peers to upgrade.
- */
-export function* checkName(context: Context, name: string, replaces: boolean): Routine {
-  const { site } = context.agreement
-  const isTaken = site.state.images[name] !== undefined
-  const level = levelOfName(name, isTaken)
-  if (level === undefined) refuse(invalidName(name))
-  if (isTaken && !replaces) refuse({ code: 'NAME_TAKEN', what: 'image', name })
-  if (site.level >= level) return
-  // This proposal only probes for FEATURE_OFF. Renaming an image to the same name changes nothing, even if the feature
-  // level has risen meanwhile.
-  const probe = yield* attempt(
-    proposeSite(context, { kind: 'image-rename', name: 'image', becomes: 'image' }),
-  )
-  if (!probe.ok && probe.failure.code === 'FEATURE_OFF') refuse(probe.failure)
+/** Fails if an image cannot get this name, before an hour is spent on storing the image. */
+export function checkName({ agreement }: Context, name: string, replaces: boolean): void {
+  if (!isValidName(name)) refuse(invalidName(name))
+  if (agreement.site.state.images[name] !== undefined && !replaces)
+    refuse({ code: 'NAME_TAKEN', what: 'image', name })
 }
 
-/** Returns the feature level that a site's group needs to store this image name, or `undefined` if the name is invalid. */
-function levelOfName(name: string, replaces: boolean): number | undefined {
+function isValidName(name: string): boolean {
   // An image name such as `constructor` is invalid, because the log of every release finds it in any catalog through
   // Object.prototype, and would store a broken version for it.
-  if (name in Object.prototype) return undefined
-  const command = { kind: 'image-name', name, image: '0'.repeat(64), bytes: 0, dataBytes: 0 } as const
+  if (name in Object.prototype) return false
   try {
-    return levelOf(siteCommand, siteCommand.encode({ ...command, ...(replaces && { replaces }) }))
+    siteCommand.encode({ kind: 'image-name', name, image: '0'.repeat(64), bytes: 0, dataBytes: 0 })
+    return true
   } catch {
-    return undefined
+    return false
   }
 }
 
@@ -57,7 +41,7 @@ export const IMAGE_NAMES = {
     const { name, to } = params
     const { image, name: known } = must(findImage(context, name))
     if (isOlder(known)) refuse({ code: 'USAGE', why: `${name} is an older version of an image` })
-    if (levelOfName(to, false) === undefined) refuse(invalidName(to))
+    if (!isValidName(to)) refuse(invalidName(to))
     yield* proposeSite(context, { kind: 'image-rename', name: known, becomes: to })
     return { id: image, name: to, before: known }
   },
@@ -85,14 +69,3 @@ export const IMAGE_NAMES = {
     return { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
   },
 } satisfies Handlers
-
-/**
- * Returns the `project` field of the log entry that names an image. While the site has a peer of an older release, the
- * field is left out and all projects share the image.
- */
-export const ownedBy = ({ agreement }: Context, project: string | undefined): { project?: string } =>
-  project === undefined || agreement.site.level < SITE_RIGHTS ? {} : { project }
-
-/** Returns the `cloud` field of that log entry. It is left out while the site has a peer of an older release. */
-export const listedAs = ({ agreement }: Context, cloud: CloudImage | undefined): { cloud?: CloudImage } =>
-  cloud === undefined || agreement.site.level < OWNED_FACTS ? {} : { cloud }

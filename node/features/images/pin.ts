@@ -1,5 +1,4 @@
 /** Handles `image pin` for one peer, and `image unpin`. ../image-copies/ handles `image pin --copies`. */
-import { IMAGE_COPIES } from '../../../protocols/features.ts'
 import { must, ok, refuse } from '../../../protocols/outcome.ts'
 import { chunkCount } from '../../../storage/images/manifest.ts'
 import { attempt, waitFor } from '../../base/routine.ts'
@@ -25,8 +24,8 @@ export const IMAGE_PINS = {
     const { name: typed, peer, undo } = params
     const endsCopies = undo && peer === undefined && hops === 0
     // A pin that another peer has made a moment ago may be missing in this peer's copy of the log.
-    const { leader, level } = context.agreement.mesh
-    if (endsCopies && level >= IMAGE_COPIES && leader !== undefined) yield* tryToCatchUp(context, 'mesh')
+    const { leader } = context.agreement.mesh
+    if (endsCopies && leader !== undefined) yield* tryToCatchUp(context, 'mesh')
     const pin = endsCopies ? findPin(context, typed) : undefined
     const found = pin === undefined ? findImage(context, typed) : ok(pin)
     // A full id is accepted without a catalog entry, because a peer of another site knows the image only by its id.

@@ -24,7 +24,7 @@ export const PULL_PLAN = {
   *'image.plan'(context, { params }) {
     const only = sourcesOf(context, params.from)
     const found = yield* searchImage(context, params.name)
-    if (params.as !== undefined) yield* nameOfPulled(context, found, params.as)
+    if (params.as !== undefined) nameOfPulled(context, found, params.as)
     const candidates = only.length > 0 ? asCandidates(context, only) : yield* findCandidates(context, found)
     return viewOf(context, found, yield* planPull(context, found, candidates, only))
   },

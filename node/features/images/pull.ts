@@ -11,7 +11,6 @@ import type { Candidate } from '../../../migration/availability/survey.ts'
 import type { Result } from '../../../migration/swarm/download-requests.ts'
 import type { Progress, Report } from '../../../migration/swarm/progress.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { RUNTIMES } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
@@ -22,7 +21,7 @@ import { endInterrupted, type Job, type JobResult, resumeJob, startJob } from '.
 import { proposeSite } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer } from '../../toolkit/lookup.ts'
 import { readsAll } from '../../toolkit/relations.ts'
-import { checkName, listedAs, ownedBy } from './names.ts'
+import { checkName } from './names.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import { isFull } from './store/quota.ts'
 import { isOlder } from './store/versions.ts'
@@ -33,7 +32,7 @@ export const IMAGE_PULL = {
     const sources = sourcesOf(context, params.from)
     const found = yield* searchImage(context, params.name)
     const { cloud, container, image, project, site } = found
-    const newName = yield* nameOfPulled(context, found, params.as)
+    const newName = nameOfPulled(context, found, params.as)
     const order = {
       image,
       site,
@@ -49,18 +48,13 @@ export const IMAGE_PULL = {
 } satisfies Handlers
 
 /** Returns the name that a pulled image gets at this site, or refuses the pull if the site cannot name it so. */
-export function* nameOfPulled(
-  context: Context,
-  { container, image, name, site }: FoundImage,
-  as: string,
-): Routine<string> {
+export function nameOfPulled(context: Context, { image, name, site }: FoundImage, as: string): string {
   const { agreement, config } = context
-  if (container !== undefined) refuseIf(agreement.site.lacks(RUNTIMES))
   const newName = as || name
   const isNamed =
     agreement.site.state.images[newName]?.image === image ||
     (isOlder(newName) && site === config.identity.siteName)
-  if (newName !== '' && !isNamed) yield* checkName(context, newName, false)
+  if (newName !== '' && !isNamed) checkName(context, newName, false)
   return newName
 }
 
@@ -133,8 +127,8 @@ function* downloadAndName(context: Context, job: Job, order: PullOrder): Routine
     image,
     bytes: manifest.bytes,
     dataBytes: dataBytesOf(manifest),
-    ...ownedBy(context, order.project),
-    ...listedAs(context, order.cloud),
+    ...(order.project !== undefined && { project: order.project }),
+    ...(order.cloud && { cloud: order.cloud }),
   }
   const named = yield* attempt(
     proposeSite(context, { kind: 'image-name', ...entry, ...(container && { container }) }),

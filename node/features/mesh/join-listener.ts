@@ -5,7 +5,7 @@
  */
 import { isPostdated } from '../../../protocols/dates.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { BASELINE_LEVEL, FIRST_RELEASE_LEVEL, FLEETS, REPEATED_JOINS } from '../../../protocols/features.ts'
+import { BASELINE_LEVEL } from '../../../protocols/features.ts'
 import { newSiteId, type PeerId } from '../../../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../../../protocols/join/messages.ts'
 import { type Done, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -72,7 +72,7 @@ export function admissionMs({ agreement, observation }: Issuer, tokenId: string)
 function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWelcome> {
   const { agreement, config, ports } = issuer
   const level = Math.max(agreement.mesh.level, BASELINE_LEVEL)
-  const known = hello.level ?? FIRST_RELEASE_LEVEL
+  const known = hello.level ?? 0
   // A joining peer below the mesh's feature level could not apply the mesh's log.
   if (level > known) refuse({ code: 'FEATURE_UNKNOWN', level, known })
   const { state } = agreement.mesh
@@ -105,7 +105,7 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
     siteName: hello.site,
     newSite: newSiteId(ports.dice),
     addresses: hello.addresses,
-    ...(repeats !== undefined && level >= REPEATED_JOINS && { repeats }),
+    ...(repeats !== undefined && { repeats }),
     ...(state.tokens[hello.tokenId]?.deputies?.includes(self) && { deputy: self }),
   })) as Admission
   const { peers, sites } = agreement.mesh.state
@@ -127,8 +127,7 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
       })),
   }
   const isClosed = Boolean(config.signers?.length) || namesSigners(state, admission.site)
-  if (isClosed && admission.site === config.identity.site && agreement.site.level >= FLEETS)
-    yield* invite(issuer, from)
+  if (isClosed && admission.site === config.identity.site) yield* invite(issuer, from)
   return welcome
 }
 

@@ -2,14 +2,13 @@
  * Creates and revokes join tokens. A token's secret is shown once and stored nowhere. The mesh's group stores its hash,
  * and admits one peer for each token.
  */
-import { ENDED_TOKENS, SITE_RIGHTS, UNATTENDED } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { ADDRESSES_MAX } from '../../../protocols/join/messages.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
 import { DEPUTIES_MAX } from '../../../protocols/limits.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, parallel, poll, type Routine, waitFor } from '../../base/routine.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { namesSigners } from '../../state/signers.ts'
 import { foundsLimited, isTrusted } from '../../state/site-rights.ts'
@@ -28,9 +27,6 @@ import type { Context, Handlers } from './context.ts'
  * waits with stored hardware, and its issuer may be gone by the time it is used.
  */
 const SHELF_MS = 7 * 86_400_000
-
-/** How long a token with a choice of trust waits for a new mesh to raise its feature level. */
-const LEVEL_MS = 2_000
 
 export const JOIN_TOKENS = {
   *'token.revoke'(context, { params }) {
@@ -60,18 +56,18 @@ export function* createJoinToken(
   spare?: Omit<Spare, 'id' | 'peer'>,
 ): Routine<Answer<'token.create'>> {
   const { expiryMs, limited, name, site } = params
-  const { agreement, config, ports } = context
+  const { config, ports } = context
   const { secret, ...made } = newToken(context, params)
   const { expiresMs, id, issuer } = made
-  const isForShelf = expiryMs > SHELF_MS && agreement.mesh.level >= UNATTENDED
+  const isForShelf = expiryMs > SHELF_MS
   const deputies = isForShelf ? chooseDeputies(context, site) : []
   yield* proposeMesh(context, {
     kind: 'token-create',
     ...made,
     nowMs: tokenCleanupMs(context),
     siteName: site,
-    ...(limited !== undefined && agreement.mesh.level >= SITE_RIGHTS && { limited }),
-    ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),
+    ...(limited !== undefined && { limited }),
+    makesRoom: true,
     ...(isForShelf && { deputies }),
     ...(spare && { spare }),
   })
@@ -122,9 +118,6 @@ function* checkTrust(context: Context, name: string, limited: boolean | undefine
   const { mesh } = context.agreement
   if (limited === undefined && (name === '' || siteNamed(mesh.state, name) !== undefined)) return
   yield* tryToCatchUp(context, 'mesh')
-  // A new mesh reaches its feature level a moment after its first election. Before that, the log drops the choice.
-  yield* poll(LEVEL_MS, () => mesh.level >= SITE_RIGHTS)
-  if (limited) refuseIf(mesh.lacks(SITE_RIGHTS))
   const site = siteNamed(mesh.state, name)
   // A limited site may make no token for a new site, which the mesh's log reports with a better reason.
   const hasChoice = mesh.state.newSites === undefined && isTrusted(mesh.state, context.config.identity.peer)

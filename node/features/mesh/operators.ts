@@ -2,10 +2,10 @@
  * Manages remote operators, who work from machines that run no peer: creates their tokens, admits them, and lists them.
  * Admissions are replicated in the mesh's group, so an admitted operator may use every peer.
  */
-import { SAFE_DEFAULTS, SITE_RIGHTS } from '../../../protocols/features.ts'
+import { SAFE_DEFAULTS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { OPERATOR_PORT_ABOVE } from '../../base/config/config-keys.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -137,9 +137,8 @@ function endOf(
 ): { endsMs?: number } {
   const ownMs = mesh.state.operators?.[sponsor]?.endsMs || Infinity
   const endsMs = Math.min(ownMs, forMs ? observation.time().nowMs + forMs : Infinity)
-  if (endsMs < Infinity) refuseIf(mesh.lacks(SITE_RIGHTS))
-  else if (forMs === undefined || mesh.level < SITE_RIGHTS) return {}
-  return { endsMs: endsMs < Infinity ? endsMs : 0 }
+  if (endsMs < Infinity) return { endsMs }
+  return forMs === undefined ? {} : { endsMs: 0 }
 }
 
 function* findOperator(context: Context, name: string): Routine<OperatorView> {

@@ -2,8 +2,7 @@
  * Handles `site overdraw`, which lets bulk data exceed a site's traffic budget for a while. Both ends of a transfer
  * must know of the permission, so it is stored in the mesh's log.
  */
-import { QUIET } from '../../../protocols/features.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
 import { showSites } from './show.ts'
@@ -11,10 +10,9 @@ import type { Handlers } from './context.ts'
 
 export const SITE_OVERDRAFT = {
   *'site.overdraw'(context, { params: { dryRun, forMs, name } }) {
-    const { agreement, ports } = context
+    const { ports } = context
     yield* tryToCatchUp(context, 'mesh')
     const site = must(findInMesh('site', name, showSites(context)))
-    refuseIf(agreement.mesh.lacks(QUIET))
     if (site.budget === undefined)
       refuse({ code: 'USAGE', why: `site ${site.name} has no monthly budget`, next: 'godwit site list' })
     const untilMs = forMs === 0 ? 0 : Math.round(ports.clock.wallMs()) + forMs

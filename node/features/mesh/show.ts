@@ -38,7 +38,6 @@ import { findPeer, nameOfPeer, namingPeers } from '../../toolkit/lookup.ts'
 import { showMetering } from './metering.ts'
 import { isUnaccepted } from './signers.ts'
 import { type Limits, limitsOfNewSite } from '../../state/site-rights.ts'
-import { WAYS_BACK } from '../../../protocols/features.ts'
 import { ALL_RIGHTS } from '../../state/rights.ts'
 import { exceedsSponsor } from '../../state/operator-tokens.ts'
 import { expiryText } from './viewer-tokens.ts'
@@ -453,9 +452,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     site: config.identity.siteName,
     ...showMetering(context, config.identity.site),
     ...(mesh.newSites && { newSites: showLimits(mesh, mesh.newSites) }),
-    ...(context.agreement.mesh.level >= WAYS_BACK && {
-      newLimitedSites: showLimits(mesh, limitsOfNewSite(mesh)),
-    }),
+    newLimitedSites: showLimits(mesh, limitsOfNewSite(mesh)),
     ...(unconfirmed && { unconfirmedRecovery: unconfirmed }),
     ready: context.isReady(),
     removed: context.removal.text() ?? '',

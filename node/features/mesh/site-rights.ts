@@ -2,7 +2,6 @@
  * Handles `site limit` and `site grant` (node/state/site-rights.ts). It also handles `raft confirm`, with which root
  * makes this peer follow a recovery that it has declined.
  */
-import { SITE_RIGHTS, WAYS_BACK } from '../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -53,9 +52,7 @@ export const SITE_RIGHTS_HANDLERS = {
     const { mesh } = context.agreement
     const { grant, change } = grantOf(mesh.state, params)
     const limitsNow = (): Limits | undefined =>
-      site === undefined && grant.kind !== 'trust' && mesh.level >= WAYS_BACK
-        ? limitsOfNewSite(mesh.state)
-        : limitsOf(context, site)
+      site === undefined && grant.kind !== 'trust' ? limitsOfNewSite(mesh.state) : limitsOf(context, site)
     if (grant.kind !== 'trust' && limitsNow() === undefined) {
       const why = `${site ? `site ${site.name} is` : 'new sites are'} trusted, with all rights`
       refuse({ code: 'USAGE', why, next: `godwit site limit ${site?.name ?? '--new'}` })
@@ -83,7 +80,7 @@ const NEW_SITES = 'new sites'
 function* findSubject(context: Context, what: string, name: string | undefined): Routine<Site | undefined> {
   const { mesh } = context.agreement
   yield* tryToCatchUp(context, 'mesh')
-  refuseIf(mesh.lacks(SITE_RIGHTS) ?? lacksRole(context, what, 'admin'))
+  refuseIf(lacksRole(context, what, 'admin'))
   return name === undefined ? undefined : siteOf(mesh.state, name)
 }
 

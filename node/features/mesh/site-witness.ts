@@ -2,9 +2,9 @@
  * Handles `site witness`, which shows, sets or removes a site's witness: a voter of the site's group at another site. A
  * peer of the named site answers.
  */
-import { featureName, PAIRS } from '../../../protocols/features.ts'
+import { featureName } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import type { copyAnswer } from '../../../protocols/roles/copy-messages.ts'
@@ -88,7 +88,6 @@ function* checkWitness(context: Context, peer: FoundPeer): Routine {
     refusePeer('is drained, and takes no vote', `godwit peer drain ${name} --undo`)
   if (isLimited(agreement.mesh.state, peer.siteId))
     refusePeer('is of a limited site', `${next}, of a trusted site`)
-  refuseIf(agreement.site.lacks(PAIRS))
   const group = agreement.siteGroup
   const answer = yield* waitFor<CopyAnswer>((done) =>
     askLogHolder(ports.transport, peer.id, { kind: 'keep', group }, done),

@@ -5,7 +5,6 @@
  */
 import { timingSafeEqual } from 'node:crypto'
 import { isPostdated } from '../../../protocols/dates.ts'
-import { SITE_RIGHTS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { TOKENS_MAX } from '../../../protocols/limits.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -55,7 +54,7 @@ export function newToken({ agreement, config, observation, ports }: Context, { e
     expiresMs,
     nowMs,
     issuer: config.identity.peer,
-    ...(sponsor !== undefined && agreement.mesh.level >= SITE_RIGHTS && { sponsor }),
+    ...(sponsor !== undefined && { sponsor }),
   }
 }
 

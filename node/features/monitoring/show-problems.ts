@@ -2,7 +2,6 @@
  * Answers the requests `status` and `problems` by collecting this peer's knowledge for
  * node/features/monitoring/problems/problems.ts.
  */
-import { FLEETS } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Breach } from '../../placement/breaches.ts'
 import { networksOf } from '../../state/networks.ts'
@@ -94,7 +93,6 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   signers: showSigners(context),
   clones: context.ports.transport.clones?.(),
   refusers: context.ports.transport.refusers?.(),
-  hasUnpublishedSigners: context.border.isClosed && context.agreement.mesh.lacks(FLEETS) !== undefined,
   ...knownAdvice(context),
   witness: context.agreement.site.state.witness,
 })

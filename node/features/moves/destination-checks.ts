@@ -32,7 +32,6 @@ import type { Circumstances } from '../../placement/groups.ts'
 import { overQuota } from '../../state/quotas.ts'
 import { whyNotBrought } from '../../state/volumes.ts'
 import { whyNoStartHere } from './start-here.ts'
-import { RUNTIMES } from '../../../protocols/features.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The most hosts whose reasons for refusing are listed in one answer. */
@@ -84,12 +83,9 @@ export const DESTINATION_CHECKS = {
    * and before it takes the VM.
    */
   *'move.check-host'(context, { params }) {
-    const { agreement, config, ports, vms } = context
+    const { config, ports, vms } = context
     const { peer: self } = config.identity
     const spec = specOf(params)
-    // The host checks the feature level itself. A leader of an older release does not, and could not record what
-    // happens to the VM's volumes and devices.
-    if (levelOfSpec(spec) >= RUNTIMES) refuseIf(agreement.site.lacks(RUNTIMES))
     // The VM's own QEMU listens on the forwarded ports while it waits for the guest's memory, and that must not count
     // as a conflict.
     const lacks = yield* whyNoStartHere(

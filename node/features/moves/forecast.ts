@@ -15,7 +15,6 @@ import { expectedRounds } from '../../../migration/move/rounds.ts'
 import type { MemoryShares } from '../../../migration/ram/encoder.ts'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
-import { FAST_DISKS } from '../../../protocols/features.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -99,9 +98,6 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   const sampled = isLive
     ? yield* spawn(estimateMemory(context, vm, { to: plan.host, images, isDirect }))
     : undefined
-  // The link's speed test must end before the destination is asked for the move's cost. A destination of an older
-  // release would start a second test, and each test would measure half of the link.
-  if (context.agreement.mesh.level < FAST_DISKS) yield* testedSpeed()
   const cost = yield* attempt(askCost(images, 0))
   if (!cost.ok) refuse(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host)))
   const memory = sampled && (yield* sampled.join())

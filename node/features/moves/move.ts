@@ -3,12 +3,11 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { attempt, poll, type Routine, suspend } from '../../base/routine.ts'
 import { namesSigners } from '../../state/signers.ts'
 import { permitMove, inviteOwnMove } from '../../toolkit/invitations.ts'
-import { CHANGED_SPECS, PAIRS, WAYS_BACK } from '../../../protocols/features.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { nameOfCheck, serverOf } from '../../vm/check-text.ts'
+import { nameOfCheck } from '../../vm/check-text.ts'
 import { hasMemory, type Known, restOf, whyCold, whyRefused } from '../../../migration/move/mode.ts'
 import { wayBack, withBridges } from './host/bridge-map.ts'
 import { printWindow } from './host/cutover-window.ts'
@@ -184,7 +183,6 @@ function* withWayBack<P extends Params<'vm.move'>>(context: Context, vm: SiteVm,
   if ((evacuates ?? renames ?? returns) === undefined) return params
   // The VM may have arrived a moment ago, before this peer's copy of the log shows its way back.
   if (returns) yield* tryToCatchUp(context, 'mesh')
-  refuseIf(agreement.mesh.lacks(WAYS_BACK) ?? agreement.site.lacks(WAYS_BACK))
   const { site } = must(findTarget(context, params.to))
   const way = wayBackTo(agreement.mesh.state, vm.id, site)
   const isWanted = returns ? way !== undefined : evacuates === config.identity.siteName
@@ -289,8 +287,6 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
   const bound = whyBound(agreement.site.state, vm) ?? whyOfDrill(vm)
   if (target.site !== context.config.identity.site) refuseIf(bound)
   const { name, spec } = asArriving(vm, params)
-  if (spec !== vm.spec && agreement.site.level < CHANGED_SPECS)
-    refuse({ code: 'UNSUPPORTED', what: '--map-bridge with an older peer in this site' })
   const running =
     params.mode === 'cold' ? undefined : runningSpec(spec, context.vms.startedSpec(vm.id), params.bridges)
   const isLiveWanted = params.mode !== 'cold' && hasMemory(context.vms.moving.stateOf(vm.id))
@@ -331,14 +327,12 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
  * there and back.
  */
 function* tryGuestChecks(context: Context, vm: SiteVm, params: Params<'vm.move'>, to: Target): Routine {
-  const { agreement, config, ports, vms } = context
+  const { config, ports, vms } = context
   const { bridges, checks = [], ifCheckFails } = params
   const refuseMove = (why: string, next?: string): never =>
     refuse({ code: 'MOVE_REFUSED', vm: vm.name, why, ...(next && { next }) })
   if (!vms.runs(vm.id))
     refuseMove('it does not run, so there is nothing to check', `godwit vm start ${vm.name}`)
-  // A destination of an older release would run an HTTP check as a shell command.
-  if (checks.some((check) => serverOf(check)?.path)) refuseIf(agreement.mesh.lacks(PAIRS))
   if (to.checks !== true)
     refuseMove(
       'its destination cannot check it: it keeps other sites out of its guests, or is not connected to this host',

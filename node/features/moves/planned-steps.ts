@@ -2,7 +2,6 @@
  * Connects the placement planner to the plans in a site's log: chooses the destinations of a drain, rechecks a step
  * before it starts, and reports the step's reason.
  */
-import { PLACEMENT } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import { planning } from '../../placement/planner/plan.ts'
 import type { Snapshot, SnapshotHost } from '../../placement/planner/snapshot.ts'
@@ -25,7 +24,7 @@ import type { Context } from './context.ts'
 export function* withDestinations(context: Context, draft: PlanDraft): Routine<PlanDraft> {
   const { site } = context.agreement
   const isAuto = draft.drains !== undefined && draft.terms.includes('"to":"auto"')
-  if (!isAuto || site.level < PLACEMENT || hostsOfSite(context).length < 2) return draft
+  if (!isAuto || hostsOfSite(context).length < 2) return draft
   const moving = new Set(
     draft.steps.flatMap(({ state, subject, waits }) => (state === 'pending' && waits ? subject : [])),
   )

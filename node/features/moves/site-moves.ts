@@ -3,7 +3,6 @@
  * log remembers where each VM came from (node/state/former-homes.ts), so a repeated command goes on with the VMs that
  * are left.
  */
-import { WAYS_BACK } from '../../../protocols/features.ts'
 import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
@@ -73,7 +72,6 @@ function* checkedSite(context: Context, command: string, name: string): Routine<
   refuseIf(lacksRole(context, command, 'operator'))
   yield* tryToCatchUp(context, 'site')
   yield* catchUp(context, 'mesh')
-  refuseIf(context.agreement.mesh.lacks(WAYS_BACK))
   return findSite(context, name)
 }
 

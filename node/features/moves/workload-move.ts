@@ -3,7 +3,6 @@
  * log then records the new host. If that entry is lost, the old host reports the workload as absent, and repeating the
  * command only commits the entry.
  */
-import { STACKS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
@@ -54,7 +53,7 @@ export function* checkWorkloadMove(context: Context, vm: SiteVm, params: Order):
   if ((assigned ?? checks ?? window) !== undefined || mode !== 'auto')
     refuseFor('a driver program runs it, so it moves alone, at once, and in the way that the program chooses')
   if (specOf(vm).policy === 'pinned') refuse(refusedPinned(name))
-  refuseIf(agreement.site.lacks(STACKS) ?? noRoom(agreement.site.state, host, vm))
+  refuseIf(noRoom(agreement.site.state, host, vm))
   const to = nameOfPeer(context, host)
   const { abilities } = yield* ask(context, host, 'host.abilities', {}, { timeoutMs: ANSWER_MS })
   const why = refusesVms(agreement.mesh.state, host) || whyUnable(vm.spec, abilities as Abilities | undefined)

@@ -2,7 +2,6 @@
  * Keeps a spare address block of each network in the site's pool, and an address on each NIC (node/state/networks.ts).
  * Runs at the site's leader.
  */
-import { NETWORKS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { NETWORKS_MAX } from '../../../protocols/limits.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -47,7 +46,6 @@ const positionOf = ({ agreement: { mesh, site } }: Context): string =>
 export const ADDRESS_POOL: Loop<Context> = {
   name: 'address-pool',
   on: 'site-leader',
-  level: NETWORKS,
   due: (context) =>
     context.agreement.mesh.state.networks !== undefined && positionOf(context) !== lastPass(context).position,
   delayMs: SETTLE_MS,

@@ -3,7 +3,6 @@
  * has free addresses.
  */
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
-import { NETWORKS, OWNED_FACTS } from '../../../protocols/features.ts'
 import { newUlid, type VmId } from '../../../protocols/ids.ts'
 import { ADDRESSES_OF_VM_MAX } from '../../../protocols/limits.ts'
 import type { IssuedAddress } from '../../../protocols/networks.ts'
@@ -107,11 +106,11 @@ export function* withAddresses(
     .sort((a, b) => Number(used.includes(a.name)) - Number(used.includes(b.name)))
   const { pendingWork } = context.vms
   const origin = newUlid(context.ports.clock.wallMs(), context.ports.dice)
-  const work = site.level >= OWNED_FACTS ? ({ kind: 'addresses', origin } as const) : undefined
+  const work = { kind: 'addresses', origin } as const
   let isDecided = false
   try {
-    if (work) yield* pendingWork.beginProposal(work)
-    for (const name of names) issued.push(yield* issueAddress(context, name, vm.id, work?.origin))
+    yield* pendingWork.beginProposal(work)
+    for (const name of names) issued.push(yield* issueAddress(context, name, vm.id, origin))
     const answer = yield* commit([...kept, ...issued].slice(-ADDRESSES_OF_VM_MAX))
     // A repeated creation of the same VM succeeds without taking its new addresses, which then are still reserved.
     isDecided = reservedFor(site.state.pool, origin).length === 0
@@ -122,7 +121,7 @@ export function* withAddresses(
     if (isRefused || issued.length < names.length) yield* releaseAddresses(context, issued)
     throw error
   } finally {
-    if (work && isDecided) pendingWork.end(work)
+    if (isDecided) pendingWork.end(work)
     pendingWork.release(origin)
   }
 }
@@ -170,8 +169,7 @@ function nextIssue(context: Context, name: string): Outcome<Issue> {
   const network = networkNamed(mesh, name)
   const pool = openPool(agreement.site.state, mesh)
   const check = `godwit network list; ${bridgeAdvice(name)}`
-  if (network === undefined)
-    return failed(agreement.mesh.lacks(NETWORKS) ?? { code: 'NOT_FOUND', what: 'network', name, check })
+  if (network === undefined) return failed({ code: 'NOT_FOUND', what: 'network', name, check })
   if (!isOnNetwork(mesh, config.identity.site, network.id))
     return failed({ code: 'SITE_LIMITED', what: 'a card', site: config.identity.siteName, network: name })
   const held = pool && freeAddresses(network, pool).find(({ address }) => !proposedBy(context).has(address))

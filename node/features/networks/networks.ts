@@ -1,8 +1,7 @@
 /** Handles `network create`, `network list` and `network delete`. */
-import { NETWORKS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { gatewayOf, NETWORK_MTU } from '../../../protocols/networks.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
 import { overlapsOf, whyNoSubnet } from '../../drivers/network/subnets.ts'
 import type { NetworkView } from '../../rpc/operations/networks.ts'
@@ -51,7 +50,6 @@ export const NETWORK_HANDLERS = {
     const blockSize = blockSizeFor(given.subnet, Object.keys(state.sites).length)
     const command = { kind: 'network-create', id, blockSize, ...given, ...inProject(project) } as const
     const trial = { ...state, networks: { ...state.networks } }
-    refuseIf(agreement.mesh.lacks(NETWORKS))
     must(applyMesh(trial, command))
     const network = () => (agreement.mesh.state.networks?.[id] ?? trial.networks[id]) as MeshNetwork
     const unchecked = yield* checkLans(context, given.subnet)

@@ -2,7 +2,6 @@
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
 import type { SiteLoad } from '../../observation/history/site-load.ts'
-import type { Advice } from '../../state/policies.ts'
 import type { Protection } from '../../vm/spec-protection.ts'
 import type { Context as OfImages } from '../images/context.ts'
 
@@ -16,11 +15,6 @@ export type Handlers = HandlersOf<Context>
 /** The state that a site's leader keeps in memory between its balancing runs (balance/). */
 type Balance = {
   load?: SiteLoad | undefined
-  /**
-   * The balancer's advice, which is kept in memory while a peer of an older release prevents storing it in the site's
-   * log.
-   */
-  advice?: Advice | undefined
   /** The reason why the last run of the administrator's placement program failed, or an empty string. */
   fault: string
   isReplaying?: boolean

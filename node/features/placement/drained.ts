@@ -1,7 +1,6 @@
 /** Lists the VMs that drains have moved off a host, from the log of its site (node/state/drained.ts). */
-import { PLACEMENT } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { must, refuseIf } from '../../../protocols/outcome.ts'
+import { must } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { deletedUnder } from '../../state/site.ts'
 import { askSite } from '../../toolkit/ask-site.ts'
@@ -16,7 +15,6 @@ export const DRAINED = {
     if (siteId !== config.identity.site)
       return yield* askSite(context, { id: siteId, name: site }, 'peer.drained', { name: id })
     yield* tryToCatchUp(context, 'site')
-    refuseIf(agreement.site.lacks(PLACEMENT))
     const { state } = agreement.site
     const vms = (state.drained ?? [])
       .filter(

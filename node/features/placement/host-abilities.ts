@@ -2,13 +2,13 @@
  * Learns which features the hosts of this site can offer to guests (their abilities). Hosts publish them with their
  * samples, and a host that has just started is asked directly.
  */
-import { FAST_DISKS, MACHINE_LAYOUT_THREE, STACKS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Rules } from '../../vm/placement-rules.ts'
 import { measureRoundTrips } from './round-trips.ts'
+import { LATEST_LAYOUT } from '../../placement/new-machine.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The timeout for a host's answer, which is short because an operator waits. */
@@ -52,17 +52,9 @@ export function* learnHosts(
   return yield* learnAbilities(context, needsBridge)
 }
 
-/** Returns the newest machine layout that all peers of the mesh know, so that a VM can move to any of them. */
-export function latestLayout({ agreement: { mesh, site } }: Context): 2 | 3 | 4 | 5 {
-  const level = Math.min(mesh.level, site.level)
-  if (level >= FAST_DISKS) return 5
-  if (level >= STACKS) return 4
-  return mesh.level >= MACHINE_LAYOUT_THREE ? 3 : 2
-}
-
 export const HOST_ABILITIES = {
   'host.abilities'(context) {
     const abilities = context.ports.drivers.abilities()
-    return { ...(abilities && { abilities }), latest: latestLayout(context) }
+    return { ...(abilities && { abilities }), latest: LATEST_LAYOUT }
   },
 } satisfies Handlers

@@ -1,7 +1,6 @@
 /** Handles `peer label`: changes the labels of a host in its site's log. The host need not answer. */
-import { PLACEMENT } from '../../../protocols/features.ts'
 import { LABELS_MAX, PROPOSE_MS } from '../../../protocols/limits.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { findingBreaches } from '../../placement/breaches.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -45,7 +44,6 @@ function* label(
   if (host === undefined) refuse({ code: 'NOT_FOUND', what: 'host', name })
   if (Object.keys(set).length + remove.length === 0)
     return { id, name, site, labels: host.labels, warnings: [] }
-  refuseIf(agreement.site.lacks(PLACEMENT))
   const labels = relabelled(host.labels, params)
   if (Object.keys(labels).length > LABELS_MAX)
     refuse({ code: 'USAGE', why: `a host has at most ${LABELS_MAX} labels` })

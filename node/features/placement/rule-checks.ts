@@ -1,6 +1,5 @@
 /** Checks whether a site accepts the placement rules of a VM, and finds the rules that are broken. */
 import type { Failure } from '../../../protocols/errors.ts'
-import { PLACEMENT } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -9,7 +8,6 @@ import { vmsAround } from '../../placement/group-index.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import { finish } from '../../placement/planner/work.ts'
 import type { SiteVm } from '../../state/site.ts'
-import { isBySite } from '../../state/ties.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { contradiction, tiesIn } from '../../vm/placement-rules.ts'
 import type { NewSpec } from '../../vm/spec.ts'
@@ -28,8 +26,7 @@ export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): 
     spec,
     near.map((vm) => ({ ...agreedSpec(vm), name: vm.name })),
   )
-  if (why !== undefined) return { code: 'USAGE', why: `placement: ${why}` }
-  return ties.some(isBySite) ? agreement.mesh.lacks(PLACEMENT) : undefined
+  return why === undefined ? undefined : { code: 'USAGE', why: `placement: ${why}` }
 }
 
 /**

@@ -1,5 +1,4 @@
 /** Works out which hosts this site needs to keep awake, from facts that every peer of the site has. */
-import { PLACEMENT } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
@@ -86,13 +85,10 @@ export function whyStaysAwake(
     const peer = findPeer(context, via)
     if (peer.ok) reasons.set(peer.value.id, `it writes the backups of ${vm}`)
   }
-  return (host) => {
-    if (mesh.level < PLACEMENT)
-      return 'some peers of the mesh run an older godwit, and would report it as lost'
-    return site.level < site.known
+  return (host) =>
+    site.level < site.known
       ? UPGRADE
       : (whyShort(needs, host) ?? reasons.get(host) ?? whyEntry(context, host))
-  }
 }
 
 /**

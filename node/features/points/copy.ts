@@ -3,7 +3,6 @@
  * images, and is placed on the peer that has them if it fits there. That peer is the original VM's host, or the peer at
  * which the command is typed if the VM is gone or its host is unreachable.
  */
-import { EARLY_STARTS, POINTS } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
@@ -67,7 +66,7 @@ function* startClone(
   clone: NewVm,
   getPoint: (job: Job) => Routine<Point>,
 ): Routine<{ job: string }> {
-  refuseIf(context.agreement.site.lacks(POINTS) ?? whyNotNamed(context, clone.as))
+  refuseIf(whyNotNamed(context, clone.as))
   return yield* startJob(context, { kind: 'copy', subject }, function* (job) {
     const point = yield* getPoint(job)
     const created = yield* createFrom(context, job, point, clone)
@@ -111,7 +110,7 @@ export function* createFrom(
     origin: {
       ...origin,
       ...(spec.cloudInit && userData && { userData }),
-      ...(isDrill && context.agreement.site.level >= EARLY_STARTS && { isDrill }),
+      ...(isDrill && { isDrill }),
     },
   }
   job.phase('starting')

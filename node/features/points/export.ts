@@ -3,10 +3,9 @@
  * creates a VM from such parts.
  */
 import { zstdDecompressSync } from 'node:zlib'
-import { POINTS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import { withMachine } from '../../placement/new-machine.ts'
@@ -19,7 +18,6 @@ import { sharesKernel } from '../../vm/runtimes.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld } from '../../vm/withheld-user-data.ts'
 import { exportImage } from '../images/export-image.ts'
-import { latestLayout } from '../placement/host-abilities.ts'
 import { reachableHosts } from '../placement/reachable-hosts.ts'
 import { checkedDisks } from '../vms/creation.ts'
 import { findPoint, otherHolders, readPoint } from './catalog.ts'
@@ -74,8 +72,7 @@ export const VM_EXPORT = {
   },
 
   *'vm.import'(context, { params }) {
-    const { agreement, config, ports, retention } = context
-    refuseIf(agreement.site.lacks(POINTS))
+    const { config, ports, retention } = context
     if (sharesKernel(params.spec)) {
       const why =
         'a host does not mount imported disks, so an exported container comes back only as a small VM'
@@ -83,7 +80,7 @@ export const VM_EXPORT = {
     }
     const written = withKernel(withoutDiskHistory(params.spec))
     const disks = checkedDisks(context, written).map(({ image, bytes }) => ({ image, bytes }))
-    const spec = writeSpec(withMachine(written, reachableHosts(context), latestLayout(context)))
+    const spec = writeSpec(withMachine(written, reachableHosts(context)))
     const variables = yield* storeBytes(ports, checkedVariables(params.variables))
     const use = variables && retention.use(variables.image)
     ports.clock.after(VARIABLES_KEEP_MS, () => use?.release())

@@ -9,7 +9,6 @@
 import assert from 'node:assert/strict'
 import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { POINTS } from '../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import {
@@ -52,7 +51,7 @@ const FINISH_MS = 24 * 3_600_000
 export const RESTORE = {
   *'vm.restore'(context, call) {
     const vm = yield* atHost(context, call)
-    refuseIf(context.agreement.site.lacks(POINTS) ?? whyBusy(context, vm))
+    refuseIf(whyBusy(context, vm))
     const found = yield* findPoint(context, vm.id, call.params)
     refuseIf(whyNotWholePoint(call.params.point, found))
     return yield* startJob(context, { kind: 'restore', subject: vm.name }, function* (job) {

@@ -1,5 +1,4 @@
 /** Handles `site protect`, which sets the protection rule that this site's VMs inherit. */
-import { PAIRS, STACKS } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -7,8 +6,7 @@ import { basedOn } from '../../state/basis.ts'
 import { nearTo, whyNoReplicas } from '../../state/replica-targets.ts'
 import { changeSite, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
 import { merge } from '../../vm/changed-spec.ts'
-import { isSynchronous, whyMisread } from '../../vm/protection.ts'
-import { hasHour } from '../../vm/spec-levels.ts'
+import { whyMisread } from '../../vm/protection.ts'
 import { protection } from '../../vm/spec-protection.ts'
 import { whyCopiesStay } from '../vms/automatic-failover.ts'
 import { siteRule } from '../../vm/site-rule.ts'
@@ -36,8 +34,6 @@ function* changeRule(
   const misread = whyMisread(rule, siteRule(before))
   if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
   const place = { site: config.identity.site, hosts: agreement.site.state.hosts }
-  if (isSynchronous(rule)) refuseIf(agreement.site.lacks(PAIRS))
-  if (hasHour(rule)) refuseIf(agreement.site.lacks(STACKS))
   refuseIf(whyNoReplicas(agreement.mesh.state, place, rule, siteRule(before)))
   refuseIf(whyCopiesStay(agreement.site.state, rule))
   const text = JSON.stringify(rule)

@@ -1,6 +1,5 @@
 /** Copies the mesh's projects into the site's log. Runs at the site's leader. */
 import { isDeepStrictEqual } from 'node:util'
-import { FLEETS } from '../../../protocols/features.ts'
 import { projectsOf } from '../../state/projects.ts'
 import { catchUp, proposeSite } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
@@ -9,7 +8,6 @@ import type { Context } from './context.ts'
 export const PROJECT_COPYING: Loop<Context> = {
   name: 'project-copying',
   on: 'site-leader',
-  level: FLEETS,
   due: isOutdated,
   delayMs: 0,
   // The retry is slow, because the mesh's log may be unreachable for weeks.

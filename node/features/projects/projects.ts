@@ -1,7 +1,6 @@
 /** Handles `project create`, `set`, `list`, `show` and `delete`. */
 import { isDeepStrictEqual } from 'node:util'
-import { FLEETS } from '../../../protocols/features.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -85,7 +84,6 @@ function* change(context: Context, command: QuotaCommand, dryRun: boolean): Rout
 function* rehearse(context: Context, command: MeshCommand): Routine<MeshState> {
   const { mesh } = context.agreement
   yield* tryToCatchUp(context, 'mesh')
-  refuseIf(mesh.lacks(FLEETS))
   const next = { ...mesh.state }
   must(applyMesh(next, command))
   return next

@@ -4,7 +4,6 @@
  */
 import type { z } from 'zod'
 import { parseJson } from '../../../protocols/ask/answers.ts'
-import { FLEETS } from '../../../protocols/features.ts'
 import { QUEUED_LENGTH_MAX, QUEUED_MS_MAX, REQUEST_KEYS_MAX } from '../../../protocols/limits.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
@@ -36,7 +35,6 @@ export const QUEUE_ORDERS = {
   *'queue.add'(context, { params }) {
     const { agreement, config, ports } = context
     const { dryRun, expiresMs, id, method, project, vm } = params
-    refuseIf(agreement.mesh.lacks(FLEETS))
     commandOf(params)
     if (expiresMs > context.observation.time().latestMs + QUEUED_MS_MAX)
       usage(`a command waits for ${QUEUED_MS_MAX / 86_400_000} days at most`)

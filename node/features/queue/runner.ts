@@ -5,7 +5,6 @@
  */
 import { RULES } from '../../../protocols/error-rules.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { FLEETS } from '../../../protocols/features.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { attemptIsolated, type Routine, routineOf } from '../../base/routine.ts'
 import { msOfUlid } from '../../base/ulid.ts'
@@ -41,7 +40,6 @@ const firstSeen = memory(() => ({ byId: new Map<string, number>() }))
 export const QUEUED_COMMANDS: Loop<Context> = {
   name: 'queued-commands',
   on: 'site-leader',
-  level: FLEETS,
   due: (context) => nextOfSite(context) !== undefined,
   delayMs: LOOK_MS,
   retryMs: RETRY_MS,

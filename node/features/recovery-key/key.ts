@@ -1,5 +1,4 @@
 /** Handles `recovery-key set`, `show` and `revoke`. */
-import { WAYS_BACK } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { fingerprintOf } from '../../../protocols/signatures.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -42,7 +41,7 @@ type Named = NonNullable<MeshState['recoveryKey']>
 
 function* checkRights(context: Context): Routine {
   yield* tryToCatchUp(context, 'mesh')
-  refuseIf(context.agreement.mesh.lacks(WAYS_BACK) ?? lacksRole(context, 'a recovery key', 'admin'))
+  refuseIf(lacksRole(context, 'a recovery key', 'admin'))
 }
 
 const namedKey = ({ agreement }: Context): Named =>

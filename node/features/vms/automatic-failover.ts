@@ -3,7 +3,6 @@
  * rule, and that a VM with `failover: site` has a replica at another site.
  */
 import type { Failure } from '../../../protocols/errors.ts'
-import { SITE_FAILOVER } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { siteOfTarget } from '../../state/replica-targets.ts'
 import { whyNoSiteFailover } from '../../state/site-leases.ts'
@@ -72,10 +71,7 @@ export function whyNoOtherSite(
   const whyOf = (spec: Keys | undefined): string | undefined =>
     spec?.failover === 'site' ? whyNoTaker(place, { id, spec: JSON.stringify(spec) }) : undefined
   const why = whyOf(before) === undefined ? whyOf(after) : undefined
-  if (why === undefined)
-    return after.failover === 'site' && before?.failover !== 'site'
-      ? agreement.mesh.lacks(SITE_FAILOVER)
-      : undefined
+  if (why === undefined) return undefined
   const next =
     before?.failover === 'site'
       ? 'the same command with --failover manual'

@@ -1,7 +1,6 @@
 /** Changes the spec of a VM that stays on its host. */
 import type { DiskState } from '../../../protocols/disk-state.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { CHANGED_SPECS, POINTS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine, sleep } from '../../base/routine.ts'
@@ -90,8 +89,6 @@ export const VM_CHANGES = {
     const { agreement } = context
     const { params } = call
     const { id, spec } = yield* atSite(context, call)
-    // This peer checks the site's feature level too, because the leader may run an older release that lacks this check.
-    if (Object.hasOwn(params.changes, 'disks') || params.ifPluggable) refuseIf(agreement.site.lacks(POINTS))
     const byId = withParams(call, { name: id })
     const forwarded = yield* answerOf<Changed | void>(committedAtLeader(context, byId))
     if (forwarded === undefined) return yield* changeAtLeader(context, id, params)
@@ -300,21 +297,17 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   const missing = missingDependency(agreement.site.state, { spec: text }, vm)
   if (missing !== undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: missing })
   const isRenamed = spec.name !== vm.name
-  const dependents = isRenamed ? must(renamedInDependents(agreement.site.state, vm, spec.name)) : []
-  // A site with a peer of an older release refuses the field `dependents`, so it can rename only a VM that no other VM
-  // depends on.
-  const isAsked = dependents.length > 0 || (isRenamed && agreement.site.level >= RENAMED_DEPENDENCIES)
+  if (isRenamed) must(renamedInDependents(agreement.site.state, vm, spec.name))
   const command = {
     kind: 'vm-spec',
     vm: id,
     name: spec.name,
     spec: text,
-    ...(isAsked && { dependents: true }),
+    ...(isRenamed && { dependents: true }),
   } as const
   if (!params.dryRun) return { answer, command }
   refuseIf(whyNoAddresses(context, { ...vm, spec: text }))
   // The log's remaining checks are called directly. A rehearsal would parse every spec of a large site again.
-  refuseIf(agreement.site.lacks(isAsked ? RENAMED_DEPENDENCIES : CHANGED_SPECS))
   if (vm.move !== undefined) must(busy(vm))
   refuseIf(nameTaken(agreement.site.state, id, spec.name))
   const { [id]: _, ...vms } = site.vms

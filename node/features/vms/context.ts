@@ -17,9 +17,8 @@ export type Context = OfImages &
     /** The part of node/features/moves/host/moves.ts with which commands on a VM take account of its move. */
     readonly moves: {
       activeMove(vm: VmId): string | undefined
-      admit(move: string, wanted?: SiteVm['wanted']): (() => void) | undefined
+      admit(move: string): (() => void) | undefined
       cancelling(vm: VmId): string | undefined
-      canForwardCommands(vm: VmId): boolean
       readonly siteTies: {
         join<T>(vm: Pick<SiteVm, 'id' | 'name' | 'spec'>, commit: Routine<T>): Routine<T>
       }

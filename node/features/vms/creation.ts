@@ -3,7 +3,6 @@
  * log.
  */
 import type { Failure } from '../../../protocols/errors.ts'
-import { EARLY_STARTS, FLEETS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Origin } from '../../../protocols/points.ts'
@@ -13,7 +12,6 @@ import type { Host } from '../../placement/filters.ts'
 import { tiedAt } from '../../placement/groups.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import { withMachine } from '../../placement/new-machine.ts'
-import { withholds } from '../../reconcile/user-data.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { homeOf, isRemoved } from '../../state/mesh.ts'
 import type { Ticket } from '../../state/queue.ts'
@@ -32,7 +30,6 @@ import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
 import { type Origins, withImageKeys, withMarks } from '../../vm/mountable.ts'
 import { whyMisread } from '../../vm/protection.ts'
 import { poolIn } from '../../vm/pools.ts'
-import { splitSealed } from '../../vm/sealed-user-data.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
@@ -43,7 +40,7 @@ import { allVersions } from '../images/store/versions.ts'
 import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { choose, forgetChoice } from '../placement/choice.ts'
 import { siteAfter, supposedOn } from '../placement/earlier-steps.ts'
-import { latestLayout, learnHosts } from '../placement/host-abilities.ts'
+import { learnHosts } from '../placement/host-abilities.ts'
 import { placeWithinQuota } from '../placement/placement-quota.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { refusesRules } from '../placement/rule-checks.ts'
@@ -175,7 +172,7 @@ export function* createNew(
   refuseIf(whyNotHeld(state, id ?? '', { spec: JSON.stringify(spec) }))
   refuseIf(whyNoReplicas(context.agreement.mesh.state, place, spec.protect))
   refuseIf(whyNotAutomatic(state, spec) ?? whyNoOtherSite(context, id ?? '', spec))
-  const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
+  const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts)
   const preferred = spec.disks.map((disk) => recordNamed(state, disk.volume ?? '')?.host).find(Boolean)
   return yield* create(context, {
     id,
@@ -203,21 +200,17 @@ function* create(context: Context, order: Order): Routine<Created> {
     ({ id }) => id === (order.required ?? id),
   )
   const spec = order.spec(reachable)
-  // Sealed secrets need the feature level FLEETS. A host of an older release would give the guest the placeholders in
-  // place of the values.
-  const isSealed = splitSealed(userDataIn(spec) ?? '').envelopes.length > 0
-  refuseIf(agreement.site.lacks(Math.max(levelOfSpec(spec), isSealed ? FLEETS : 0)))
+  refuseIf(agreement.site.lacks(levelOfSpec(spec)))
   if (saysWhatItInherits(spec.protect)) refuseIf(whyNotInherited(context))
   refuseIf(refusesRules(context, spec))
   if (order.early && driverOf(spec) !== QEMU) refuse({ code: 'USAGE', why: 'a container cannot start early' })
-  if (order.early) refuseIf(agreement.site.lacks(EARLY_STARTS) ?? agreement.mesh.lacks(EARLY_STARTS))
   if (order.start && spec.barred !== undefined)
     refuse({
       code: 'USAGE',
       why: `the spec bars ${spec.name} from starting: remove its key barred, or add --no-start`,
     })
   const hosts = order.start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }, site) : reachable
-  const userData = withholds(agreement) ? userDataIn(spec) : undefined
+  const userData = userDataIn(spec)
   const vm = newVm(context, order, userData === undefined ? spec : withoutUserData(spec))
   const { id, name } = vm
   const { level, state } = agreement.site
@@ -237,7 +230,7 @@ function* create(context: Context, order: Order): Routine<Created> {
     ...(order.early && { early: true }),
     ...(order.queued && { queued: order.queued }),
     ...(order.origin && { origin: order.origin }),
-    ...(replaces !== undefined && level >= FLEETS && { isFork: true }),
+    ...(replaces !== undefined && { isFork: true }),
   } as const
   const warnings = [
     ...specWarnings(context, entry),

@@ -4,7 +4,6 @@
  * Invariant: a label that contradicts the fleet's record is reported to the site's log, and never overwritten.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { OWNED_FACTS } from '../../../protocols/features.ts'
 import type { Grant } from '../../../storage/records.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import { isUnexpected, labelsFor, systemLabelOf } from '../../state/disk-labels.ts'
@@ -16,7 +15,6 @@ import type { Context } from './context.ts'
 export const DISK_LABELLING: Loop<Context> = {
   name: 'disk-labels',
   on: 'every-peer',
-  level: OWNED_FACTS,
   due: (context) => context.vms.grants().flatMap((grant) => (isDue(context, grant) ? grant.vm : [])),
   delayMs: 200,
   retryMs: 10_000,

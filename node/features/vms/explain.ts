@@ -18,7 +18,7 @@ import { findVm } from '../../toolkit/lookup.ts'
 import { withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { staysOnHost } from '../../vm/runtime-limits.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import { latestLayout, learnHosts } from '../placement/host-abilities.ts'
+import { learnHosts } from '../placement/host-abilities.ts'
 import { hostsWithoutLoad, reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { refusesRules } from '../placement/rule-checks.ts'
 import { explainedTerms } from '../placement/terms.ts'
@@ -54,7 +54,7 @@ export const EXPLANATIONS = {
     const disks = checkedDisks(context, written)
     refuseIf(refusesRules(context, written))
     const hosts = reachableHosts(context, yield* learnHosts(context, written.placement))
-    const spec = writeSpec(withMachine(written, hosts, latestLayout(context)))
+    const spec = writeSpec(withMachine(written, hosts))
     return yield* explain(context, { name: written.name, spec, disks }, hosts)
   },
 } satisfies Handlers

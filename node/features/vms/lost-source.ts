@@ -4,8 +4,6 @@
  * Invariant: the site's log clears the VM's `move` field only after the mesh's log has committed the cancel. So the
  * destination never takes the VM afterwards, whatever a source that was only cut off still offers.
  */
-import { TRANSITIONS } from '../../../protocols/features.ts'
-import { refuseIf } from '../../../protocols/outcome.ts'
 import { type Routine, spawn } from '../../base/routine.ts'
 import { isUnheard, onlyIn } from '../../state/recovery.ts'
 import type { SiteVm } from '../../state/site.ts'
@@ -27,7 +25,6 @@ export function* cancelForLostSource(context: Context, vm: SiteVm): Routine {
   // A move to a host of this site needs no log entry that cancels it, because the log entry of the failover or deletion
   // ends it.
   if (move === undefined || site.state.hosts[move.host] !== undefined) return
-  refuseIf(site.lacks(TRANSITIONS) ?? mesh.lacks(TRANSITIONS))
   // Only the move's source knows in which generation of the log it has offered the VM to the destination, so the log
   // entries that cancel the move name no generation.
   const terms = { m: move.m, vm: id, epoch, why: WHY, host: move.host }
@@ -46,7 +43,7 @@ export function* cancelForLostSource(context: Context, vm: SiteVm): Routine {
 function* withdrawIntent(context: Context, { host, id }: SiteVm): Routine {
   const { mesh } = context.agreement
   const intent = mesh.state.moves[id]
-  if (intent?.state !== 'intended' || intent.source !== host || mesh.level < TRANSITIONS) return
+  if (intent?.state !== 'intended' || intent.source !== host) return
   const { epoch, m } = intent
   yield* proposeMesh(context, { kind: 'move-cancel', m, vm: id, epoch, why: WHY, ...onlyIn(mesh, 0) })
 }

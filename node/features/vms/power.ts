@@ -147,10 +147,10 @@ function* onGuest(
  * Holds back the VM's move, if it has one, until the returned function is called.
  * @throws GodwitError BUSY if the move is doing more than waiting.
  */
-function holdMove({ moves }: Context, vm: SiteVm, wanted?: Wanted): (() => void) | undefined {
+function holdMove({ moves }: Context, vm: SiteVm): (() => void) | undefined {
   const move = moves.activeMove(vm.id)
   if (move === undefined) return undefined
-  return moves.admit(move, wanted) ?? refuse({ code: 'BUSY', vm: vm.name, by: `move ${move}` })
+  return moves.admit(move) ?? refuse({ code: 'BUSY', vm: vm.name, by: `move ${move}` })
 }
 
 /**
@@ -167,11 +167,7 @@ function* setWanted(context: Context, vm: SiteVm, wanted: Wanted, kill = false):
   const { moves, ports, powerCommands, vms } = context
   const move = moves.activeMove(vm.id)
   const cancelling = moves.cancelling(vm.id)
-  // The command is refused if the destination may have taken the VM, and the command could not be forwarded to its
-  // site.
-  if (cancelling !== undefined && !moves.canForwardCommands(vm.id))
-    refuse({ code: 'BUSY', vm: vm.name, by: `move ${cancelling}` })
-  const releaseMove = cancelling === undefined ? holdMove(context, vm, wanted) : undefined
+  const releaseMove = cancelling === undefined ? holdMove(context, vm) : undefined
   const own = { command: wanted === 'running' ? 'vm start' : 'vm stop' }
   powerCommands.set(vm.id, own)
   try {

@@ -2,9 +2,8 @@
  * Manages the sealed secrets in a VM's user data: handles `vm seal`, and checks that the destination of a move can open
  * them.
  */
-import { FLEETS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { projectOf } from '../../state/projects.ts'
@@ -20,7 +19,6 @@ import type { Context, Handlers } from './context.ts'
 export const VM_SECRETS = {
   *'vm.seal'(context, call) {
     const vm = yield* atHost(context, call)
-    refuseIf(context.agreement.site.lacks(FLEETS))
     return yield* addEnvelope(context, vm, call.params)
   },
 
@@ -36,8 +34,7 @@ export const VM_SECRETS = {
     return { envelope: yield* suspend<string | undefined>((resume) => secrets.add(envelope, host, resume)) }
   },
 
-  *'secrets.check'({ agreement, secrets }, { params }) {
-    refuseIf(agreement.site.lacks(FLEETS))
+  *'secrets.check'({ secrets }, { params }) {
     yield* waitFor((done) => secrets.open(params, [params.envelope], done))
     return {}
   },

@@ -6,7 +6,6 @@
 import { elapsedMs } from '../../../protocols/dates.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Code, Failure } from '../../../protocols/errors.ts'
-import { PAIRS } from '../../../protocols/features.ts'
 import { ulidOfVm } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine, waitFor } from '../../base/routine.ts'
@@ -48,8 +47,8 @@ export function* recordWanted(
   // would be ordered by the clocks of two different hosts.
   if (context.vms.grantOf(vm.id)?.wish !== undefined && mayWish(context, vm))
     return yield* wish(context, vm, want)
-  const asked = context.agreement.site.level >= PAIRS && { askedMs: requestMs(context, vm) }
-  const outcome = yield* attempt(proposeSite(context, { kind: 'vm-want', vm: vm.id, ...want, ...asked }))
+  const askedMs = requestMs(context, vm)
+  const outcome = yield* attempt(proposeSite(context, { kind: 'vm-want', vm: vm.id, ...want, askedMs }))
   if (outcome.ok) return
   if (!UNANSWERED.has(outcome.failure.code)) refuse(outcome.failure)
   if (mayWish(context, vm)) return yield* wish(context, vm, want)
@@ -92,7 +91,6 @@ function mayWish(
   if (record?.host !== config.identity.peer || grant === undefined || record.deleting) return false
   const isLeaving = (record.move ?? moves.activeMove(id) ?? vms.promisedTo(id)) !== undefined
   return (
-    agreement.site.level >= PAIRS &&
     compareEpochs(record.epoch, grant.epoch) === 0 &&
     !isLeaving &&
     !vms.hasGivenUp(id, grant.epoch) &&

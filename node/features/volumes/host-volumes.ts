@@ -17,7 +17,6 @@ import type { Clock } from '../../../protocols/clock.ts'
 import { type DiskImage, type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { compareEpochs, compareHomes, type Epoch, nextPlacement } from '../../../protocols/epoch.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
-import { OWNED_FACTS } from '../../../protocols/features.ts'
 import type { ImageId, PeerId, VmId } from '../../../protocols/ids.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
@@ -422,12 +421,8 @@ export class HostVolumes {
 
   /** Whether this host has deleted the VM, which it reports to a log that has lost the deletion. */
   #hasDeleted({ epoch, vm }: Holder): boolean {
-    const { agreement, vms } = this.#ports
-    return (
-      agreement.site.level >= OWNED_FACTS &&
-      vms.promiseOf(vm)?.isDeleted === true &&
-      vms.hasGivenUp(vm, epoch)
-    )
+    const { vms } = this.#ports
+    return vms.promiseOf(vm)?.isDeleted === true && vms.hasGivenUp(vm, epoch)
   }
 
   *#clear(item: Shelved): Routine {

@@ -1,7 +1,6 @@
 /** Handles `volume create`, `list`, `show` and `delete`. Volumes are attached and detached by changing a VM's spec. */
-import { RUNTIMES } from '../../../protocols/features.ts'
 import { VOLUME_RECORDS_MAX } from '../../../protocols/limits.ts'
-import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -104,7 +103,6 @@ function* commit(
   { dryRun }: Params<'volume.create' | 'volume.delete'>,
 ): Routine<VolumeView> {
   const { state } = context.agreement.site
-  refuseIf(context.agreement.site.lacks(RUNTIMES))
   const vm = holderOf(state, view.name)
   must(applySite({ ...state, vms: { ...state.vms, ...(vm && { [vm.id]: { ...vm } }) } }, command))
   yield* changeSite(context, command, dryRun)

@@ -53,10 +53,7 @@ export type FileChunkStore = ChunkStore & {
   readonly files: HeldFiles
   readonly inPlace: InPlace
   readonly salvage: Salvage
-  /**
-   * Returns whether chunks may be stored as patches on other chunks, or as references into disks' files (see
-   * `linkWhile`).
-   */
+  /** Returns whether chunks may be stored as patches on other chunks, or as references into disks' files. */
   mayLink(): boolean
   /**
    * Durably marks the store as containing patches on other chunks and references into disks' files. From then on,
@@ -93,6 +90,8 @@ const CHECKING_MAX = 2
 
 export type ChunkStoreOptions = Partial<Pick<SegmentsOptions, 'segmentBytesMax' | 'keys' | 'datasync'>> & {
   readonly pools?: StorePools
+  /** Writes only whole frames, as the first releases did. Tests make the folders of those releases with it. */
+  readonly isUnlinked?: boolean
 }
 
 /**
@@ -116,8 +115,8 @@ export async function openChunkStore(
       found: (id, place) => unindexed.set(id, place),
       lost: (past, why) => store?.lose(past, why),
     })
-    const { keys = NO_KEYS } = options
-    store = new SegmentedChunkStore({ folder, homes, keys }, segments, index.value, unindexed)
+    const { isUnlinked = false, keys = NO_KEYS } = options
+    store = new SegmentedChunkStore({ folder, homes, isUnlinked, keys }, segments, index.value, unindexed)
     if (!homes.mount.isAway) await store.ready()
     return ok(store)
   } catch (error) {
@@ -136,7 +135,7 @@ class SegmentedChunkStore implements FileChunkStore {
   readonly salvage: ChunkDamage
   damagedInPlace = 0
   readonly #parts: CollectionPorts
-  #isLinkAllowed = (): boolean => false
+  readonly #isUnlinked: boolean
   readonly #folder: string
   readonly #segments: Segments
   readonly #mount: Mount
@@ -168,13 +167,20 @@ class SegmentedChunkStore implements FileChunkStore {
     {
       folder,
       homes,
+      isUnlinked,
       keys,
-    }: { readonly folder: string; readonly homes: SegmentHomes; readonly keys: FrameKeys },
+    }: {
+      readonly folder: string
+      readonly homes: SegmentHomes
+      readonly isUnlinked: boolean
+      readonly keys: FrameKeys
+    },
     segments: Segments,
     index: ChunkIndex,
     unindexed: Map<ChunkId, ChunkLocation>,
   ) {
     this.#folder = folder
+    this.#isUnlinked = isUnlinked
     this.#mount = homes.mount
     this.segmentFiles = { folder: homes.folder, keys, home: homes.home }
     this.#segments = segments
@@ -225,12 +231,8 @@ class SegmentedChunkStore implements FileChunkStore {
     return this.#mount.guard(() => (this.#isReady ? work() : this.ready().then(work)))
   }
 
-  linkWhile(isAllowed: () => boolean): void {
-    this.#isLinkAllowed = isAllowed
-  }
-
   mayLink(): boolean {
-    return this.#index.mayHave('linked') || this.#isLinkAllowed()
+    return !this.#isUnlinked
   }
 
   async beginLinks(): Promise<void> {

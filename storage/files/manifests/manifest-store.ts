@@ -99,7 +99,6 @@ class FileManifestStore implements ManifestStore {
    * thread for Raft's syncs.
    */
   #removals: Promise<unknown> = Promise.resolve()
-  #isSharing = (): boolean => true
   #drafts = 0
 
   constructor(folder: string, images: Set<ImageId>) {
@@ -126,10 +125,6 @@ class FileManifestStore implements ManifestStore {
     }
     if (isUncertain) this.#parts.retainAll()
     this.#parts.trim()
-  }
-
-  shareWhile(isAllowed: () => boolean): void {
-    this.#isSharing = isAllowed
   }
 
   has(image: ImageId): boolean {
@@ -204,7 +199,6 @@ class FileManifestStore implements ManifestStore {
 
   derive(base: Manifest, size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void {
     this.#answer(done, async () => {
-      if (!this.#isSharing()) return copyHashes(base, size, await this.#begin(size, image))
       const tables = isSameSize(base, size) ? this.#shared.get(base.image) : undefined
       const own = tables && this.#openShared(base.image)
       const shared = tables && own && { tables, hashes: own.hashes }

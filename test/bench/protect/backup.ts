@@ -69,7 +69,6 @@ async function measure(change: Change, bytes: number, days: number): Promise<Cha
   const disk = new Disk(join(folder, 'disk.raw'), bytes)
   try {
     const stores = { chunks, manifests: must(await openManifestStore(join(folder, 'manifests'))) }
-    chunks.linkWhile?.(() => true)
     const backups = openBackups(folder, 'peer', stores)
     const place = join(folder, 'godwit')
     await toPromise((done) => backups.open(place, { plain: false, writes: true, isNew: true }, done))

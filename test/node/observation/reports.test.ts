@@ -2,10 +2,9 @@ import test from 'ava'
 import {
   digestOf,
   forwardable,
-  overdueSites,
   receiveCompactDigest,
-  receiveDigest,
   receiveSample,
+  type Reports,
   retain,
   newReports,
   sampleOf,
@@ -61,6 +60,12 @@ for (const [what, from, change, nowMs, verdict] of samples) {
   })
 }
 
+const receiveDigest = (
+  reports: Reports,
+  digest: Digest,
+  arrival: Parameters<typeof receiveCompactDigest>[2],
+): Verdict => receiveCompactDigest(reports, pack(digest, 600_000), arrival)
+
 // What comes after a digest of term 3, life 10, number 5.
 const digests: [what: string, from: string, change: Partial<Digest>, verdict: Verdict][] = [
   ['the next number', PEERS.quay, { sequence: 6 }, 'accept'],
@@ -69,15 +74,14 @@ const digests: [what: string, from: string, change: Partial<Digest>, verdict: Ve
   ['a leader that was', PEERS.crane, { author: PEERS.crane, term: 2, life: 99, sequence: 99 }, 'ignore'],
   ['another site', PEERS.tower, { author: PEERS.tower, site: HILL, term: 1, sequence: 1 }, 'accept'],
   ['a peer of another site', PEERS.tower, { author: PEERS.tower, sequence: 6 }, 'reject'],
-  ['another’s name', PEERS.crane, { sequence: 6 }, 'reject'],
 ]
 
 for (const [what, from, change, verdict] of digests) {
   test(`of digests: ${what}: ${verdict}`, (t) => {
     const observed = newReports()
-    const first = exampleDigest({ life: 10, sequence: 5 })
+    const first = exampleDigest({ wallMs: 1, life: 10, sequence: 5 })
     receiveDigest(observed, first, { from: PEERS.quay, nowMs: 0, siteOf })
-    const said = exampleDigest({ life: 10, sequence: 5, ...change })
+    const said = exampleDigest({ wallMs: 1, life: 10, sequence: 5, ...change })
     t.is(receiveDigest(observed, said, { from, nowMs: 2_000, siteOf }), verdict)
     t.deepEqual(
       digestOf(observed, said.site, 2_500, () => true),
@@ -129,8 +133,6 @@ test('a digest is stale once the next ones are missing, and soon when its author
     digestOf(observed, HARBOUR, nowMs, () => isThere)?.stale
   t.deepEqual([isStale(1_700_000, true), isStale(1_900_000, true)], [false, true])
   t.deepEqual([isStale(20_000, false), isStale(40_000, false)], [false, true])
-  t.deepEqual(overdueSites(observed, [HARBOUR, HILL], 800_000), [HILL])
-  t.deepEqual(overdueSites(observed, [HARBOUR, HILL], 1_000_000), [HARBOUR, HILL])
   t.deepEqual(
     forwardable(observed, [HARBOUR, HILL], 5_000).map(({ ageMs, author }) => [author, ageMs]),
     [[PEERS.quay, 5_000]],
@@ -140,7 +142,7 @@ test('a digest is stale once the next ones are missing, and soon when its author
 test('peers and sites that are gone are forgotten', (t) => {
   const observed = newReports()
   receiveSample(observed, exampleSample(), { from: PEERS.quay, nowMs: 0, siteOf, ownSite: HARBOUR })
-  receiveDigest(observed, exampleDigest(), { from: PEERS.quay, nowMs: 0, siteOf })
+  receiveDigest(observed, exampleDigest({ wallMs: 1 }), { from: PEERS.quay, nowMs: 0, siteOf })
   retain(observed, new Set([PEERS.quay]), new Set([HARBOUR]))
   t.deepEqual([observed.samples.size, observed.digests.size], [1, 1])
   retain(observed, new Set([PEERS.crane]), new Set([HILL]))

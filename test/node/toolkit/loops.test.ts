@@ -8,11 +8,11 @@ import { World } from '../../../simulator/world.ts'
 function peerWith({ run, ...row }: Partial<Loop<unknown>>) {
   const world = new World(1)
   const clock = world.clock(0)
-  const site = { role: 'leader', level: 1 }
+  const site = { role: 'leader' }
   const bugs: unknown[] = []
   const passes: string[] = []
   const peer = {
-    agreement: { site, mesh: { role: 'follower', level: 1 } },
+    agreement: { site, mesh: { role: 'follower' } },
     bugs: { runner: () => new Runner(clock, (error) => bugs.push(error)) },
     ports: { clock },
     isReady: () => true,
@@ -40,10 +40,11 @@ test('each key has one pass at a time, and a slow one holds up no other', (t) =>
   t.deepEqual(passes, ['a1', 'b1', 'b3', 'b5', 'a6'])
 })
 
-test('a loop waits for its level, and ends with the leadership and with its peer', (t) => {
-  const { changeAndRunTo, loops, passes, site } = peerWith({ level: 2, end: () => void passes.push('end') })
+test('a loop waits for the leadership, and ends with it and with its peer', (t) => {
+  const { changeAndRunTo, loops, passes, site } = peerWith({ end: () => void passes.push('end') })
+  site.role = 'follower'
   changeAndRunTo(3)
-  site.level = 2
+  site.role = 'leader'
   changeAndRunTo(4.2)
   site.role = 'follower'
   changeAndRunTo(8)

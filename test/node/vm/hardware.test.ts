@@ -9,24 +9,20 @@ import { verdictsOn } from '../../../node/placement/place.ts'
 import { changeSpec } from '../../../node/vm/changed-spec.ts'
 import { packState, unpackState } from '../../../node/vm/firmware-state.ts'
 import { withDevicesOf } from '../../../node/vm/hardware.ts'
-import { levelOfSpec } from '../../../node/vm/spec-levels.ts'
 import { vmSpec } from '../../../node/vm/spec-checks.ts'
 import { writeSpec } from '../../../node/vm/stored-spec.ts'
-import { RUNTIMES } from '../../../protocols/features.ts'
 import { machineConfig } from '../drivers/qemu/machines.ts'
 
 const PLAIN = { name: 'till', machine: 3, disks: [{ sizeMiB: 8 }] }
 const ARM = { arch: 'aarch64' }
 const specWith = (keys: object) => vmSpec.parse({ ...PLAIN, ...keys })
 
-test('hardware that every version has is stored as no key, and other hardware needs a level', (t) => {
+test('hardware that every version has is stored as no key', (t) => {
   t.is(
     writeSpec(specWith({ arch: 'amd64', os: 'linux', tpm: false, secureBoot: false })),
     writeSpec(specWith({})),
   )
   t.like(specWith(ARM), { arch: 'arm64', firmware: 'uefi' })
-  for (const keys of [ARM, { tpm: true }, { nics: [{ model: 'virtio' }] }])
-    t.is(levelOfSpec(specWith(keys)), RUNTIMES)
 })
 
 test('hardware that does not go together is refused at its key', (t) => {

@@ -3,7 +3,7 @@ import { codec } from '../../../protocols/codec.ts'
 import type { GodwitError } from '../../../protocols/errors.ts'
 import { GOSSIP_BYTES_MAX, JOB_TEXT_MAX, SAMPLE_VMS_MAX } from '../../../protocols/limits.ts'
 import { compactDigest, unpack } from '../../../protocols/telemetry/compact-digest.ts'
-import { digest, meshTopic, sample, siteTopic } from '../../../protocols/telemetry/messages.ts'
+import { compactTopic, digest, sample, siteTopic } from '../../../protocols/telemetry/messages.ts'
 import { exampleDigest, exampleSample, HARBOUR, PEERS } from '../../node/observation/examples.ts'
 import { golden, sturdy } from '../golden.ts'
 
@@ -43,7 +43,7 @@ sturdy('a sample', sample, exampleSample())
 
 test('topics differ by mesh, site and version', (t) => {
   t.is(siteTopic('m', 'harbour1'), '/godwit/m/site/harbour1/1')
-  t.is(meshTopic('m'), '/godwit/m/sites/1')
+  t.is(compactTopic('m'), '/godwit/m/sites/2')
 })
 
 test('a sample needs no pressure, jobs or VMs', (t) => {

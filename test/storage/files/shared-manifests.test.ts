@@ -194,15 +194,6 @@ test('a capture fails if its base was deleted and the unchanged chunks are gone'
   t.like(outcome, { ok: false, failure: { code: 'CHUNK_MISSING', chunks: 3 } })
 })
 
-test('writes version 2 while sharing is not allowed', async (t) => {
-  const folder = await folderOf(t)
-  const store = await storeIn(folder)
-  store.shareWhile(() => false)
-  const second = await change(store, await putFirst(store, 300), 5, 'second')
-  await isWhole(t, store, second)
-  t.is((await readFile(join(folder, `${second.image}.manifest`)))[4], 2)
-})
-
 test('reads the files of version 3 that it once wrote', async (t) => {
   const golden = new URL('../../fixtures/manifests/v3.hex', import.meta.url)
   const hashes = Buffer.concat(

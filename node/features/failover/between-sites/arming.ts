@@ -22,7 +22,6 @@ export type Conditions = {
   /** The voters of the mesh's group, and a test of whether a peer is known not to answer. */
   readonly configuration: Voters
   readonly isLost: (peer: PeerId) => boolean
-  readonly hasLevel: boolean
   readonly isStopping: boolean
   readonly isMoving: boolean
   /** The reason why the guest's keeper process could not freeze it. */
@@ -37,7 +36,6 @@ export type Conditions = {
 
 /** The reasons against arming a VM, whatever its replicas are. The first reason that applies is reported. */
 const OBSTACLES: readonly ((c: Conditions) => Reason | false | undefined)[] = [
-  (c) => !c.hasLevel && because('temporary', 'some peers of the mesh run an older godwit'),
   (c) => whyNoSiteFailover(c.mesh, c.site),
   (c) => c.isStopping && because('temporary', 'the peer of its host is stopping'),
   (c) => c.isMoving && because('temporary', 'it is being moved'),

@@ -1,6 +1,5 @@
 /** Connects both halves of a failover between sites with the rest of the peer. */
 import { atHost, because, type Reason } from '../../../../protocols/causes.ts'
-import { SITE_FAILOVER } from '../../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { SITE_LEASE_MS } from '../../../../protocols/limits.ts'
 import { ok } from '../../../../protocols/outcome.ts'
@@ -98,7 +97,6 @@ function conditionsOf(
     site,
     configuration: mesh.status().configuration,
     isLost: (peer) => ['lost', 'asleep'].includes(deps.observation().liveness.stateOf(peer)),
-    hasLevel: Math.min(mesh.level, agreement.site.level) >= SITE_FAILOVER,
     isMoving:
       (agreement.site.state.vms[vm]?.move ?? vms.promisedTo(vm)) !== undefined ||
       deps.isHandedOver(vm) ||

@@ -10,7 +10,6 @@
 import { printGeneration } from '../../../../protocols/epoch.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { Arming } from '../../../../protocols/pairs.ts'
-import { PAIRS, WAYS_BACK } from '../../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
 import { attempt, type Routine } from '../../../base/routine.ts'
@@ -29,7 +28,7 @@ import { connectedOf, findTarget, hostAsleep, uniqueNameOf } from '../../../tool
 import { claimMachine } from '../../../toolkit/machine-claims.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { recoveredFrom } from '../../moves/host/former-home.ts'
-import { completeness, fetchForStart, whyNotEarly } from '../../early-starts/early-points.ts'
+import { completeness, fetchForStart } from '../../early-starts/early-points.ts'
 import { findPoint } from '../../points/catalog.ts'
 import { describePoint, startedHere, untilStarted } from '../../points/point-jobs.ts'
 import { originOf } from '../../points/restore.ts'
@@ -56,11 +55,8 @@ export const SITE_RECOVERY = {
     const { drill, site } = order
     refuseIf(lacksRole(context, 'site recover', 'operator', site.id))
     const { early } = call.params
-    refuseIf(whyNotEarly(context, early))
     const plan = yield* planRecovery(context, order)
     refuseIf(plan.first)
-    if (!drill) refuseIf(agreement.mesh.lacks(PAIRS))
-    refuseIf(agreement.site.lacks(PAIRS))
     if (!drill && !call.params.force) refuse({ code: 'RECOVERY_UNSAFE', site: site.name, to: plan.view.to })
     if (plan.view.vms.length === 0)
       refuse({ code: 'NOT_FOUND', what: 'VM or replica of site', name: site.name })
@@ -208,9 +204,7 @@ export function* takeVm(context: Context, job: Job, point: Point, order: TakeOrd
     spec,
     disks,
     recovered,
-    ...(agreement.mesh.level >= WAYS_BACK && {
-      departure: recoveredFrom(context, from, point, { name, spec }),
-    }),
+    departure: recoveredFrom(context, from, point, { name, spec }),
     ...(addresses && { addresses }),
   }
   job.phase('starting')

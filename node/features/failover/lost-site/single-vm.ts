@@ -5,7 +5,6 @@
  * Invariant: the VM keeps its id, and changes its home by an entry in the mesh's log. So its old host stops the guest and
  * keeps the disks as soon as it reads that log. Without the mesh's majority nothing is started.
  */
-import { PAIRS } from '../../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../../base/routine.ts'
 import type { Params } from '../../../rpc/operations.ts'
@@ -61,7 +60,6 @@ function* planSingleVm(
   const { agreement, config } = context
   const site = findSite(context, order.from)
   refuseIf(lacksRole(context, 'vm failover without --as', 'operator', site.id))
-  refuseIf(agreement.mesh.lacks(PAIRS) ?? agreement.site.lacks(PAIRS))
   const single = { vm: order.name, point: order.point }
   const plan = yield* planRecovery(context, {
     site,

@@ -9,7 +9,6 @@
  * what the site's log still has on the dead host, so another leader goes on with the rest.
  */
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
-import { UNATTENDED } from '../../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../../protocols/outcome.ts'
 import { newestFirst } from '../../../../protocols/raft/newest-log.ts'
@@ -66,7 +65,6 @@ const ATTEMPTS_OF_OTHERS = 5
 export const SPARES: Loop<Context> = {
   name: 'spares',
   on: 'mesh-leader',
-  level: UNATTENDED,
   due: (context) =>
     Object.values(context.agreement.mesh.state.spares ?? {}).flatMap((spare) =>
       isDue(context, spare) ? spare.id : [],

@@ -2,7 +2,7 @@
  * Implements `token create --replaces`, which finds out what a spare could recover of a dead host, and makes the token
  * that admits the spare in that host's place.
  */
-import { SAFE_DEFAULTS, UNATTENDED, WAYS_BACK } from '../../../../protocols/features.ts'
+import { SAFE_DEFAULTS } from '../../../../protocols/features.ts'
 import { SITE_VMS_MAX } from '../../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import { attempt, parallel, type Routine } from '../../../base/routine.ts'
@@ -23,7 +23,7 @@ import {
   uniqueNameOf,
 } from '../../../toolkit/lookup.ts'
 import { lacksRole } from '../../../toolkit/own-rights.ts'
-import { fromAfar, whyNotEarly } from '../../early-starts/early-points.ts'
+import { fromAfar } from '../../early-starts/early-points.ts'
 import { createJoinToken } from '../../mesh/join-tokens.ts'
 import { findHolders, type LogHolder, possibleHolders } from '../../mesh/log-holders.ts'
 import { showPeer } from '../../mesh/show.ts'
@@ -48,7 +48,6 @@ export const SPARE_TOKENS = {
     yield* catchUp(context, 'mesh')
     const present = findPeer(context, name)
     const host: FoundHost = present.ok ? present.value : must(findHosts(context, name))[0]
-    refuseIf(whyNotEarly(context, early))
     checkReplaceable(context, host)
     const { hasNoLog, labels, log, vms, volumes } = yield* findHeld(context, host)
     const fates = yield* parallel(vms, (vm) => findFate(context, host, vm))
@@ -99,9 +98,7 @@ export const SPARE_TOKENS = {
 function checkReplaceable(context: Context, host: FoundHost): void {
   const { mesh } = context.agreement
   const place = fullNameOf(host)
-  refuseIf(mesh.lacks(UNATTENDED))
   if (host.removal !== undefined) {
-    refuseIf(mesh.lacks(WAYS_BACK))
     if (mesh.state.sites[host.siteId] === undefined)
       refuse({
         code: 'USAGE',
@@ -135,10 +132,10 @@ function* findHeld(context: Context, { id: host, site, siteId }: FoundPeer): Rou
   const awaited = possibleHolders(context, siteId, silent).flatMap((peer) =>
     peer === host ? [] : uniqueNameOf(context, peer),
   )
-  if (awaited.length > 0 || context.agreement.mesh.level < WAYS_BACK) {
+  if (awaited.length > 0) {
     const why = `no peer that answers has the log of site ${site}`
-    const first = awaited.length > 0 ? `start or remove ${listed(awaited)}, which may have it; or ` : ''
-    refuse({ code: 'USAGE', why, next: `${first}godwit site recover ${site} --to SITE` })
+    const next = `start or remove ${listed(awaited)}, which may have it; or godwit site recover ${site} --to SITE`
+    refuse({ code: 'USAGE', why, next })
   }
   const vms = (yield* findRemains(context, siteId)).vms
     .filter(({ isAmbiguous, isGone }) => !isGone && !isAmbiguous)

@@ -82,8 +82,6 @@ export type Facts = {
   readonly isPaused: boolean
   /** The number of the fleet's stable revision, or 0. */
   readonly stable: number
-  /** Whether the feature level of the site's log allows storing how long checks have failed. */
-  readonly keepsTrials: boolean
   readonly loads: readonly number[]
   /**
    * Returns whether a host has the images of the target revision. A `host` of `undefined` stands for a host that may
@@ -214,7 +212,7 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
     if (afresh !== undefined) return commit(afresh)
   }
   const isUnrecorded = failingMs - (member.failingMs ?? 0) >= trialStepMs(has.deadlineMs)
-  if (facts.keepsTrials && isUnrecorded && failingMs < has.deadlineMs && phase !== 'stuck')
+  if (isUnrecorded && failingMs < has.deadlineMs && phase !== 'stuck')
     return commit({ member: { ...member, failingMs: Math.round(failingMs) } })
   if (passingMs !== undefined && phase === 'checking')
     return commit({ member: { ...member, phase: 'baking' } })

@@ -2,7 +2,6 @@
  * Defines the background loops that keep this host from storing the data of its disks twice (`Upkeep` in
  * node/drivers/disks.ts).
  */
-import { DISKS_HELD_ONCE } from '../../../../protocols/features.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import { waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
@@ -24,7 +23,6 @@ const RETRY_MS = 30_000
 const ROW = {
   on: 'every-peer',
   outlastsRemoval: true,
-  level: DISKS_HELD_ONCE,
   delayMs: LOOK_MS,
   retryMs: RETRY_MS,
   due: ({ ports: { drivers }, vms }: Context): boolean =>

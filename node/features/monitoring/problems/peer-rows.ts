@@ -71,15 +71,6 @@ export const PEER_ROWS = {
     next: () => ['godwit', 'signer', 'list'],
     does: () => 'see the keys; name the same ones on each host, and restart its peer',
   }),
-  'signers-unpublished': row<string>({
-    level: 'act',
-    of: ({ hasUnpublishedSigners, status }) => (hasUnpublishedSigners ? [status.site] : []),
-    title: ([site]) => `Signers protect ${site} only in part`,
-    text: () =>
-      'While a peer runs an older godwit, other sites can drain and remove its hosts and recover its VMs, and an older host of its own lets in everything.',
-    next: () => ['godwit', 'peer', 'list', '-o', 'wide'],
-    does: () => 'find the older peers, and upgrade them',
-  }),
   'unaccepted-peer': row<PeerView>({
     level: 'act',
     of: ({ peers, status }) => peers.filter(({ site, unaccepted }) => unaccepted && site === status.site),

@@ -77,11 +77,6 @@ export type Known = {
   readonly clones?: readonly Clone[] | undefined
   /** The ids of the peers that refuse this peer as a clone. */
   readonly refusers?: readonly string[] | undefined
-  /**
-   * Whether this host has signers configured that it cannot publish in the mesh's log, because a peer runs an older
-   * release.
-   */
-  readonly hasUnpublishedSigners?: boolean
   /** The placement rules that VMs of this site break. */
   readonly breaches?: readonly Breach[]
   /**

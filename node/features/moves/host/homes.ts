@@ -12,7 +12,6 @@
 import { isPostdated } from '../../../../protocols/dates.ts'
 import { compareEpochs, compareHomes } from '../../../../protocols/epoch.ts'
 import { mayAdopt } from './invited.ts'
-import { MOVES_ACROSS_RECOVERIES, OWNED_FACTS } from '../../../../protocols/features.ts'
 import { recordOf } from '../../../../protocols/vm-record.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
 import { homeOf, isRemoved, type MeshMove, takenEpoch } from '../../../state/mesh.ts'
@@ -128,12 +127,10 @@ export class Homes {
     const isElsewhere = home !== undefined && home.site !== site && compareHomes(home.epoch, epoch) > 0
     if (!isElsewhere) return false
     if (this.#forwardCommand(vm) || (host !== self && agreement.site.role !== 'leader')) return true
-    const isSupported = agreement.site.level >= MOVES_ACROSS_RECOVERIES
-    if (move === undefined && !isSupported) return false
     // The mesh forgets the move of a VM that was deleted at its new home. Any move id will do then, because the entry
     // carries `home`.
     const m = move?.m ?? agreement.mesh.state.moves[id]?.m ?? ulidOfVm(id)
-    const left = { kind: 'vm-left', m, vm: id, ...(isSupported && { home: home.epoch }) } as const
+    const left = { kind: 'vm-left', m, vm: id, home: home.epoch } as const
     // `spec` tells which volumes have left this site with the VM. A move takes every volume along, and a recovery of
     // the VM takes the volumes of its recovery point. No volume is known to have left once the mesh's log has forgotten
     // the recovery, or has a cancelled move in its place.
@@ -159,10 +156,9 @@ export class Homes {
     if (move?.markedMs === undefined || wantedMs < move.markedMs) return false
     const { m } = move
     const isForwarded = agreement.mesh.state.moves[id]?.wish?.m === m || this.#undeliverable.has(m)
-    if (isForwarded || agreement.mesh.level < MOVES_ACROSS_RECOVERIES) return false
-    const atMs = agreement.mesh.level >= OWNED_FACTS ? askedMs : wantedMs
+    if (isForwarded) return false
     this.#proposals.run(`wish ${m}`, (done) =>
-      agreement.proposeMesh({ kind: 'move-wish', m, vm: id, wanted, kill, atMs }, (outcome) => {
+      agreement.proposeMesh({ kind: 'move-wish', m, vm: id, wanted, kill, atMs: askedMs }, (outcome) => {
         done()
         if (outcome.ok || outcome.failure.code !== 'MOVE_CANCELLED') return
         this.#undeliverable.add(m)
@@ -243,6 +239,5 @@ function arrivalOf(move: MeshMove): Arrival {
 }
 
 function adoption(site: { readonly level: number }, record: Arrival): SiteCommand {
-  const renames = site.level >= MOVES_ACROSS_RECOVERIES && { renames: true }
-  return transition(site, { kind: 'vm-adopt', ...record, ...renames })
+  return transition(site, { kind: 'vm-adopt', ...record, renames: true })
 }

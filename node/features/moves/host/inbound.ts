@@ -1,7 +1,6 @@
 /** Runs the destination's side of one move, by performing the effects of migration/move/destination.ts. */
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
 import { describeFailure, type Failure, failureOf, GodwitError } from '../../../../protocols/errors.ts'
-import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../../../protocols/features.ts'
 import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
 import { attemptName, moveOfAttempt, numberOfAttempt } from '../../../../migration/move/attempt.ts'
 import {
@@ -384,9 +383,7 @@ export class Inbound {
         if (noted.ok) this.feed({ kind: 'tick' })
       })
     }
-    const isNamed = generation !== undefined && agreement[scope].level >= MOVES_ACROSS_RECOVERIES
-    const take = { m, vm, host: self, disks, ...(isNamed && { offered: generation }) }
-    const asOffered = agreement.mesh.level >= STOPS_WHILE_WAITING && { wanted }
+    const take = { m, vm, host: self, disks, ...(generation !== undefined && { offered: generation }) }
     this.#proposals.run('take', (done) => {
       const settle: Done<unknown> = (outcome) => {
         done()
@@ -396,7 +393,7 @@ export class Inbound {
           this.feed({ kind: 'outcome', outcome: 'cancelled' })
         this.update()
       }
-      if (scope === 'mesh') agreement.proposeMesh({ kind: 'move-take', ...take, ...asOffered }, settle)
+      if (scope === 'mesh') agreement.proposeMesh({ kind: 'move-take', ...take, wanted }, settle)
       else agreement.proposeSite(transition(agreement.site, { kind: 'vm-take', ...take }), settle)
     })
   }

@@ -3,7 +3,6 @@
  * a record on its source's disk. A move that is in the site's log but unknown to this process is resumed, at startup or
  * whenever it is found.
  */
-import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
 import { hearsSource } from './invited.ts'
 import { imagesOf } from '../../../../protocols/disk-state.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
@@ -156,8 +155,8 @@ export class Moves {
   }
 
   /** Holds move `m` back while an operator's command acts on the guest; see `Outbound.admit`. */
-  admit(m: string, wanted?: SiteVm['wanted']): (() => void) | undefined {
-    return this.#outbound.get(m)?.admit(wanted)
+  admit(m: string): (() => void) | undefined {
+    return this.#outbound.get(m)?.admit()
   }
 
   /**
@@ -167,13 +166,6 @@ export class Moves {
   cancelling(vm: VmId): string | undefined {
     const m = this.activeMove(vm)
     return m !== undefined && this.#outbound.get(m)?.source.phase === 'cancelling' ? m : undefined
-  }
-
-  /** Returns whether a command for a VM would still reach it if another site turns out to have taken the VM. */
-  canForwardCommands(vm: VmId): boolean {
-    const { agreement, site, vms } = this.#deps
-    const isPromisedAway = vms.promisedTo(vm) !== undefined && vms.promiseOf(vm)?.to?.site !== site
-    return !isPromisedAway || agreement.mesh.level >= MOVES_ACROSS_RECOVERIES
   }
 
   /**

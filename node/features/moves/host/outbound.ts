@@ -27,7 +27,6 @@ import {
   stepSource,
 } from '../../../../migration/move/source.ts'
 import { isActive } from '../../../../protocols/rate/schedule.ts'
-import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING, WAYS_BACK } from '../../../../protocols/features.ts'
 import { recordOf } from '../../../../protocols/vm-record.ts'
 import type { HolderPromise, MoveNote } from '../../../../storage/records.ts'
 import type { CapturedDisk } from '../../../drivers/disks.ts'
@@ -153,14 +152,11 @@ export class Outbound {
    * Lets an operator's command act on the guest, if the move is only waiting for its cutover window or its turn. The
    * move then neither reads the disks nor stops the guest until the command has ended.
    *
-   * @param wanted The state that the command commits, if any.
    * @returns The function to call at the end of the command, or `undefined` if the command is refused.
    */
-  admit(wanted?: Source['wanted']): (() => void) | undefined {
+  admit(): (() => void) | undefined {
     const { source } = this
     if (!isPreparing(source) || this.#mayCutOver() || this.#actions.isRunning('update')) return undefined
-    const isFixed = source.scope === 'mesh' && this.#deps.agreement.mesh.level < STOPS_WHILE_WAITING
-    if (isFixed && (wanted ?? source.wanted) !== source.wanted) return undefined
     this.#commands++
     return () => void this.#commands--
   }
@@ -384,7 +380,7 @@ export class Outbound {
             ...(this.source.scope === 'mesh'
               ? onlyIn(agreement.site, generationOf(agreement.site.state))
               : this.#onlyGeneration()),
-            ...this.#destination('site'),
+            ...this.#destination(),
           },
           () => vms.reconcile(),
         )
@@ -445,10 +441,9 @@ export class Outbound {
     const host = this.#to.host
     const to = this.#to.site
     if (step === 'intend') {
-      const named = supportsNamed(agreement.mesh)
-      const intent = { ...recordOf(this.source), m, vm, from, to, source: self, host, epoch, ...named }
+      const intent = { ...recordOf(this.source), m, vm, from, to, source: self, host, epoch, named: true }
       const place = { mesh: agreement.mesh.state, site: from, state: agreement.site.state }
-      const record = agreement.mesh.level >= WAYS_BACK ? place.state.vms[vm] : undefined
+      const record = place.state.vms[vm]
       const left = record && {
         departure: departureFrom(place, record, { name, spec }, to, this.#order.isEvacuation === true),
       }
@@ -466,7 +461,7 @@ export class Outbound {
         host,
         epoch,
         wanted,
-        ...supportsNamed(agreement.site),
+        named: true,
         ...changed,
         ...renames,
       }
@@ -524,7 +519,7 @@ export class Outbound {
         else if (outcome.ok) this.feed({ kind: 'outcome', outcome: 'cancelled', why })
       }
       const forced = this.#isForced && { force: true }
-      const terms = { m, vm, epoch, why, ...this.#onlyGeneration(), ...forced, ...this.#destination(scope) }
+      const terms = { m, vm, epoch, why, ...this.#onlyGeneration(), ...forced, ...this.#destination() }
       if (scope === 'mesh') agreement.proposeMesh({ kind: 'move-cancel', ...terms }, settle)
       else agreement.proposeSite({ kind: 'vm-move-cancel', ...terms }, settle)
     })
@@ -544,9 +539,8 @@ export class Outbound {
     return onlyIn(this.#deps.agreement[scope], promisedIn)
   }
 
-  #destination(log: 'mesh' | 'site'): { host?: PeerId } {
-    const isKnown = this.#to.host !== '' && this.#deps.agreement[log].level >= MOVES_ACROSS_RECOVERIES
-    return isKnown ? { host: this.#to.host } : {}
+  #destination(): { host?: PeerId } {
+    return this.#to.host === '' ? {} : { host: this.#to.host }
   }
 }
 
@@ -555,10 +549,3 @@ const limitsOf = ({ ifBusy, mode, pauseMsMax }: Partial<MoveOptions> = {}): Paus
   ...(ifBusy && { ifBusy }),
   ...(pauseMsMax !== undefined && { pauseMsMax }),
 })
-
-/**
- * Returns the flag that makes a move's offers name the generation of the deciding log, if every member of the group
- * supports that.
- */
-const supportsNamed = ({ level }: { readonly level: number }): { named?: true } =>
-  level >= MOVES_ACROSS_RECOVERIES ? { named: true } : {}

@@ -8,7 +8,6 @@
  * Invariant: a VM is taken only where its name and capacity are reserved for it.
  */
 import type { PeerId } from '../../../../protocols/ids.ts'
-import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
 import type { Routine } from '../../../base/routine.ts'
 import { isRecoveredSince, refusesVms } from '../../../state/mesh.ts'
@@ -88,7 +87,7 @@ export class Reservations {
     if (isOvertaken || (move?.m === m && move.state === 'cancelled'))
       return void (yield* proposeSite(this.#deps, unreserve))
     if (move?.m === m || clock.nowMs() - seenMs <= RESERVATION_MS) return
-    if (!lapsed && agreement.site.level >= MOVES_ACROSS_RECOVERIES) {
+    if (!lapsed) {
       yield* proposeSite(this.#deps, { ...unreserve, keepsName: true })
       return
     }

@@ -6,7 +6,6 @@
  * that a recovery has lost.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { PLACEMENT } from '../../../../protocols/features.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import type { Routine } from '../../../base/routine.ts'
 import { homeOf } from '../../../state/mesh.ts'
@@ -79,7 +78,7 @@ export class SiteTies {
    */
   isDue(): boolean {
     const { mesh, site } = this.#deps.agreement
-    if (mesh.level < PLACEMENT || this.#deps.whyCatchingUp() !== undefined) return false
+    if (this.#deps.whyCatchingUp() !== undefined) return false
     const at = `${mesh.appliedIndex} ${site.appliedIndex}`
     if (at !== this.#agreedAt && this.#correction() === undefined) this.#agreedAt = at
     return at !== this.#agreedAt || this.#joining.size > 0

@@ -8,7 +8,6 @@ import { parseJson } from '../../../../protocols/ask/answers.ts'
 import { needsInvitation } from '../../../toolkit/invitations.ts'
 import { namesSigners } from '../../../state/signers.ts'
 import { type Failure, failureOf } from '../../../../protocols/errors.ts'
-import { PLANS } from '../../../../protocols/features.ts'
 import { newUlid } from '../../../../protocols/ids.ts'
 import { PROPOSE_MS, REQUEST_MS } from '../../../../protocols/limits.ts'
 import { failed, refuse } from '../../../../protocols/outcome.ts'
@@ -114,7 +113,6 @@ export function* planMoves(context: Context, moves: Moves): Routine<{ job: strin
   const site = siteNamed(agreement.mesh.state, name)?.id ?? config.identity.site
   if (crossesBorder(context, [name, ...others], moves.to)) refuse(NOT_KEPT)
   if (!isReachable(context, moves.to, site)) for (const step of plan.steps) step.waits = false
-  if (others.length > 0 && agreement.mesh.level < PLANS) refuse(NOT_KEPT)
   if (others.length > 0 || site === config.identity.site) return yield* store(context, plan)
   const [peer] = connectedOf(context, site)
   if (peer === undefined || !fits(context, plan)) refuse(NOT_KEPT)
@@ -147,7 +145,7 @@ export function* store(context: Context, draft: PlanDraft): Routine<{ job: strin
   if (isOfSite && running !== undefined) return { job: running.id }
   const placed = yield* withDestinations(context, draft)
   const plan = fits(context, placed) ? placed : draft
-  if (context.agreement.site.level < PLANS || !fits(context, plan)) refuse(NOT_KEPT)
+  if (!fits(context, plan)) refuse(NOT_KEPT)
   const same = openPlans(context).find(({ drains }) => drains !== undefined && drains === plan.drains)
   // The same command was typed again, for example after a terminal was closed, so it gets the running plan.
   if (same?.terms === plan.terms && !same.isCancelled) return { job: same.id }

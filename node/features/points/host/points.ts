@@ -38,7 +38,6 @@ import { type RuledVm, type Turned, turnedRule } from '../../../state/turned-rul
 import { standbyOf } from '../../../state/pair-status.ts'
 import { ReadOrders } from './read-orders.ts'
 import { Resolver } from './resolver.ts'
-import { FAST_DISKS } from '../../../../protocols/features.ts'
 import { Schedule } from './schedule.ts'
 import { SettingsSender } from './settings-sender.ts'
 import type { Pull } from '../../images/store/downloads.ts'
@@ -117,8 +116,7 @@ export class Points {
     const forReplicas: CapturerPorts['forReplicas'] = (vm, userData, done) =>
       ports.hostSecrets.forHolders(userData, this.#holdersOf(vm), done)
     const { mesh, site } = ports.agreement
-    const mayUseDeltas = (): boolean =>
-      Math.min(mesh.level, site.level) >= FAST_DISKS && ports.drivers.disks.deltas !== undefined
+    const mayUseDeltas = (): boolean => ports.drivers.disks.deltas !== undefined
     const homeOf: CapturerPorts['homeOf'] = (spec) => {
       const rule = ruleForReplicas(specOf({ spec }).protect) ? {} : siteRule(site.state.protect)
       const byDefault = replicationOf(mesh.state, ports.site, rule)

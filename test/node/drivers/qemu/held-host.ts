@@ -50,7 +50,7 @@ export function applied(content: Buffer, writes: readonly Write[]): Buffer {
 type Options = ChunkStoreOptions & {
   /** For files that are not the host's. */
   readonly scratch: string
-  /** Below the feature level that allows patches, references and merges. */
+  /** Writes the folder as a release without patches, references and merges did. */
   readonly isEarlier?: boolean
   readonly diskPools?: readonly Pool[]
   readonly mergeSizes?: MergeSizes
@@ -86,11 +86,12 @@ export class HeldHost {
     { diskPools = [], isEarlier = false, mergeSizes, scratch, ...store }: Options,
   ): Promise<HeldHost> {
     mkdirSync(scratch, { recursive: true })
-    const chunks = must(await openChunkStore(join(folder, 'chunks'), { segmentBytesMax: MIB, ...store }))
+    const chunks = must(
+      await openChunkStore(join(folder, 'chunks'), { segmentBytesMax: MIB, isUnlinked: isEarlier, ...store }),
+    )
     const manifests = must(await openManifestStore(join(folder, 'manifests')))
     const host = new HeldHost(folder, scratch, chunks, manifests)
     host.lists = must(await openBlockLists(join(folder, 'manifests')))
-    chunks.linkWhile?.(() => !isEarlier)
     const runningGuest = async (vm: string) => host.#guests.get(vm)?.access
     host.disks = await openDisks({
       folder: join(folder, 'disks'),

@@ -160,26 +160,23 @@ test.serial('a patch outlasts the damage of its base, and is whole again after t
   t.true((await host.contentOf(point)).equals(applied(FIRST, scattered(1))))
 })
 
-test.serial(
-  'below its feature level nothing new is written, and such a folder shrinks afterwards',
-  async (t) => {
-    const { folder, host, image } = await running(t, { isEarlier: true })
-    await host.write(VM, [...rewrite(2), ...scattered(1)])
-    const point = await host.point(VM)
-    t.is(await host.merge(VM), 0)
-    t.deepEqual(readdirSync(join(host.folder, 'disks', 'vms', VM)).toSorted(), ['disk0.qcow2', 'disks.json'])
-    t.true(mibIn(host.folder) > 4 * DATA_MIB)
-    await host.close()
+test.serial('the folder of a release without merges shrinks', async (t) => {
+  const { folder, host, image } = await running(t, { isEarlier: true })
+  await host.write(VM, [...rewrite(2), ...scattered(1)])
+  const point = await host.point(VM)
+  t.is(await host.merge(VM), 0)
+  t.deepEqual(readdirSync(join(host.folder, 'disks', 'vms', VM)).toSorted(), ['disk0.qcow2', 'disks.json'])
+  t.true(mibIn(host.folder) > 4 * DATA_MIB)
+  await host.close()
 
-    const later = await openIn(t, folder)
-    later.kept.add(point)
-    await later.holdBases()
-    await later.merge(VM)
-    t.true(mibIn(host.folder) < DATA_MIB + 3, `${mibIn(host.folder)} MiB`)
-    for (const content of [await later.contentOf(point), await later.diskOf(VM, image)])
-      t.true(content.equals(applied(FIRST, [...rewrite(2), ...scattered(1)])))
-  },
-)
+  const later = await openIn(t, folder)
+  later.kept.add(point)
+  await later.holdBases()
+  await later.merge(VM)
+  t.true(mibIn(host.folder) < DATA_MIB + 3, `${mibIn(host.folder)} MiB`)
+  for (const content of [await later.contentOf(point), await later.diskOf(VM, image)])
+    t.true(content.equals(applied(FIRST, [...rewrite(2), ...scattered(1)])))
+})
 
 test.serial('an encrypted store keeps its own frames, and its disks are merged', async (t) => {
   const key = { id: 7, key: noise(32, 3) }

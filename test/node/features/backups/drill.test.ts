@@ -1,9 +1,8 @@
 import test, { type ExecutionContext } from 'ava'
-import { OWNED_FACTS } from '../../../../protocols/features.ts'
 import { Mesh } from '../../mesh.ts'
 
 /** Runs a drill that fails, because the leader proposes its VM ten minutes late. The drill's peer then restarts. */
-function lateDrill(t: ExecutionContext, level: number) {
+function lateDrill(t: ExecutionContext) {
   const mesh = new Mesh([{ name: 'aa', peers: 2 }])
   const ended = (method: string): string | undefined => {
     const { job } = mesh.value<{ job: string }>('aa-2', method, { name: 'web', path: '/nas' })
@@ -18,7 +17,6 @@ function lateDrill(t: ExecutionContext, level: number) {
   agreement.proposeSite = (command, done) =>
     void mesh.world.after(command.kind === 'vm-create' ? 600_000 : 0, () => propose(command, done))
   const count = (): number => Object.keys(agreement.site.state.vms).length
-  Object.defineProperty(mesh.context('aa-2').agreement.site, 'level', { value: level })
   t.is(ended('backup.drill'), 'failed')
   t.deepEqual(mesh.context('aa-2').vms.pendingWork.proposals(), [])
   mesh.host('aa-2').kill()
@@ -27,7 +25,7 @@ function lateDrill(t: ExecutionContext, level: number) {
 }
 
 test('the log refuses the VM of a drill that has failed, however late it is proposed', (t) => {
-  const { count, mesh, site } = lateDrill(t, OWNED_FACTS)
+  const { count, mesh, site } = lateDrill(t)
   mesh.run(700_000)
   t.is(count(), 1)
   t.is(site.state.tombstones, undefined)

@@ -4,7 +4,6 @@ import { Runner } from '../../../../node/base/routine.ts'
 import type { ProblemView } from '../../../../node/rpc/views.ts'
 import { proposeMesh } from '../../../../node/toolkit/logs.ts'
 import { priceOfSiteFailover } from '../../../../node/vm/site-failover.ts'
-import { EARLY_STARTS } from '../../../../protocols/features.ts'
 import { SITE_LEASE_MS } from '../../../../protocols/limits.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { protect, Sites } from './sites.ts'
@@ -135,11 +134,6 @@ test('a rule without a replica at another trusted site is refused, and so is the
   t.regex(whyOf(mesh.typed('aa-1', 'vm.protect', { name: 'web', reset: 'off' })), /--failover manual/)
   mesh.value('aa-1', 'site.limit', { name: 'aa', dryRun: false, undo: false })
   t.regex(whyOf(mesh.try('db')), /aa is a limited site/)
-})
-
-test('a mesh with an older peer refuses `failover: site`', (t) => {
-  const mesh = new Sites([1, 1, 1], { levelMax: EARLY_STARTS })
-  t.like(mesh.try('web'), { failure: { code: 'FEATURE_OFF' } })
 })
 
 test('a holder arms only the VMs that it has room for together, and disarms a VM whose room is gone', (t) => {

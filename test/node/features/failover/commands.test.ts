@@ -3,10 +3,8 @@ import test from 'ava'
 import { copiedSpec } from '../../../../node/vm/copied-spec.ts'
 import { revivedSpec } from '../../../../node/vm/revived-spec.ts'
 import { withImpliedKeys } from '../../../../node/vm/rule-changes.ts'
-import { levelOfSpec } from '../../../../node/vm/spec-levels.ts'
 import { parseSpec } from '../../../../node/vm/spec-text.ts'
 import type { VmSpec } from '../../../../node/vm/spec.ts'
-import { PAIRS } from '../../../../protocols/features.ts'
 import { must } from '../../../../protocols/outcome.ts'
 import { simulated } from '../../../pairs/simulated.ts'
 import type { Stage } from '../../../pairs/stage.ts'
@@ -24,10 +22,10 @@ const typist =
     return `exit ${code}\n${err}${out}`
   }
 
-test('0, "0" and 0s are one rpo, which needs an upgraded site', (t) => {
+test('0, "0" and 0s are one rpo', (t) => {
   for (const written of ['0', '"0"', '0s']) {
     const spec = specWith(`rpo: ${written}`)
-    t.deepEqual([spec.protect, levelOfSpec(spec)], [{ rpo: '0' }, PAIRS])
+    t.deepEqual(spec.protect, { rpo: '0' })
   }
   t.throws(() => specWith('rpo: 5'), { message: /write 0, or a duration/ })
 })

@@ -116,7 +116,6 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     {},
     { signers: [{ site: 'arlon', fingerprint: 'SHA256:x', key: 'x', missingOn: ['crane'] }] },
   ),
-  'signers-unpublished': known({}, { hasUnpublishedSigners: true }),
   'unaccepted-peer': peer({ site: known().status.site, unaccepted: true }),
   'old-data-folder': status({ folder: { state: 'mismatch', why: 'its mark is newer' } }),
   'unwritable-log': status({ groups: [{ ...group, unwritable: 'the disk of /srv is full' }] }),

@@ -2,7 +2,6 @@
 import test, { type ExecutionContext } from 'ava'
 import type { JobView } from '../../../../node/rpc/views.ts'
 import type { Plan, Step } from '../../../../node/state/plans.ts'
-import { PLANS } from '../../../../protocols/features.ts'
 import { long } from '../../../tier.ts'
 import { Mesh } from '../../mesh.ts'
 
@@ -192,18 +191,6 @@ test('a plan from another site takes no VM from a host that is closed to other s
     ['aa-3', 'aa-3'],
   )
   t.like(ended(mesh, batch(mesh, 'aa-1', 'bb')), { state: 'done' })
-})
-
-test('a site below the level keeps no plan, so that the command carries it out', (t) => {
-  const { mesh } = meshWith('aa-3')
-  mesh.run(15_000)
-  for (const { node } of mesh.cluster.hostsOf('aa'))
-    Object.defineProperty(node?.context.agreement.site, 'level', { value: PLANS - 1 })
-  for (const at of ['aa-1', 'bb-1'])
-    t.like(mesh.answer(at, 'vm.move-batch', { names: NAMES, to: 'bb', mode: 'auto', isEager: false }), {
-      failure: { code: 'UNSUPPORTED' },
-    })
-  t.is(drain(mesh, 'aa-1', 'aa-3'), undefined as never)
 })
 
 test('a drain to a place that cannot be meant changes nothing', (t) => {

@@ -1,7 +1,6 @@
 /** A VM whose move only waits takes the commands for its guest, and arrives as they have left it. */
 import test from 'ava'
 import type { VmView } from '../../../../node/rpc/views.ts'
-import { STOPS_WHILE_WAITING } from '../../../../protocols/features.ts'
 import { Mesh } from '../../mesh.ts'
 
 /** Its hours begin in one to two minutes. */
@@ -76,14 +75,4 @@ test('a move whose hours begin during a command waits for its end, and refuses c
   t.like(mesh.answer('aa-1', 'vm.start', { name: 'web' }), { failure: { code: 'BUSY' } })
   mesh.until('it has moved', () => mesh.job('aa-1', job)?.state === 'done')
   t.like(shown(mesh, 'bb-1', 'web'), { state: 'stopped', wanted: 'stopped', host: 'bb-1' })
-})
-
-test('in a mesh whose takes cannot carry the wanted state, a guest is paused and restarted, but not stopped', (t) => {
-  const mesh = new Mesh()
-  mesh.running('web', 'aa-1')
-  waitingMove(mesh, 'web', 'bb-1')
-  Object.defineProperty(mesh.context('aa-1').agreement.mesh, 'level', { value: STOPS_WHILE_WAITING - 1 })
-  t.like(mesh.answer('aa-1', 'vm.stop', { name: 'web', kill: false }), { failure: { code: 'BUSY' } })
-  for (const verb of ['pause', 'start', 'restart'])
-    t.true(mesh.answer('aa-1', `vm.${verb}`, paramsOf(verb, 'web')).ok)
 })

@@ -2,7 +2,7 @@
 import test from 'ava'
 import type { Answer } from '../../../../node/rpc/operations.ts'
 import type { ProblemView } from '../../../../node/rpc/views.ts'
-import { SAFE_DEFAULTS, SITE_FAILOVER } from '../../../../protocols/features.ts'
+import { BASELINE_LEVEL, SAFE_DEFAULTS } from '../../../../protocols/features.ts'
 import { TypedMesh } from '../../typed-mesh.ts'
 import { ABILITIES } from '../../../pairs/simulated.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
@@ -139,7 +139,7 @@ test('a file says whether its rule inherits, and diff is quiet once it is applie
 })
 
 test('while another site has an older peer, no rule gets the keys that it lacks', async (t) => {
-  const mesh = new Sites('bb-1', { levelMax: SITE_FAILOVER })
+  const mesh = new Sites('bb-1', { levelMax: BASELINE_LEVEL })
   const nightly = { ...NIGHTLY, via: 'bb/bb-1' }
   t.is(mesh.context('bb-1').agreement.site.lacks(SAFE_DEFAULTS), undefined)
   await mesh.type('site protect --every 1h', 'bb-1')

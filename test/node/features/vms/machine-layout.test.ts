@@ -7,8 +7,6 @@ import type { Abilities } from '../../../../protocols/telemetry/messages.ts'
 import type { Host } from '../../../../node/placement/filters.ts'
 import { withMachine } from '../../../../node/placement/new-machine.ts'
 import { newSpec } from '../../../../node/vm/spec-checks.ts'
-import { levelOfSpec } from '../../../../node/vm/spec-levels.ts'
-import { FAST_DISKS } from '../../../../protocols/features.ts'
 import { specOf } from '../../../../node/vm/stored-spec.ts'
 import { Mesh } from '../../mesh.ts'
 
@@ -64,22 +62,20 @@ test('a new VM gets layout 3 and a CPU with AES where all hosts of its site have
   t.regex(String(machineOf('high', { cpuModel: 'x86-64-v3' })), /below x86-64-v3: it can give x86-64-v2-aes/)
 })
 
-test('while another site has an older peer, a new VM gets the layout with which it can move there', (t) => {
+test('a witness has no say in the layout of a new VM', (t) => {
   const abilities = { ...ALL, machines: [1, 2, 3], cpuLevels: ['x86-64-v2-aes'] }
   const host = { capacity: { driver: 'kvm' }, published: { abilities } } as Host
   const spec = newSpec.parse({ name: 'web', disks: [{ image: 'debian' }] })
-  t.like(withMachine(spec, [host], 2), { machine: 2, cpuModel: 'qemu64' })
   const witness = { capacity: { driver: 'none' }, published: { abilities: ALL } } as Host
-  t.like(withMachine(spec, [host, witness], 3), { machine: 3, cpuModel: 'x86-64-v2-aes' })
+  t.like(withMachine(spec, [host, witness]), { machine: 3, cpuModel: 'x86-64-v2-aes' })
 })
 
-test('a new VM gets layout 5 once all hosts have it, and no older peer is given its spec', (t) => {
+test('a new VM gets layout 5 once all hosts have it', (t) => {
   const mesh = new Mesh()
   publish(mesh, { 'aa-1': { machines: [1, 2, 3, 4, 5] }, 'aa-2': { machines: [1, 2, 3, 4] } })
   t.is(layoutOf(mesh, create(mesh)), 4)
   publish(mesh, { 'aa-2': { machines: [1, 2, 3, 4, 5] } })
   t.is(layoutOf(mesh, create(mesh, { name: 'db' })), 5)
-  t.is(levelOfSpec(newSpec.parse({ name: 'web', machine: 5, disks: [{ image: 'debian' }] })), FAST_DISKS)
 })
 
 test('a VM that names layout 2, or needs a drive, is placed where that is', (t) => {

@@ -5,9 +5,7 @@ import test from 'ava'
 import { connectServer } from '../../../../../node/drivers/common/guest-server.ts'
 import { isCheck, nameOfCheck } from '../../../../../node/vm/check-text.ts'
 import { copiedSpec } from '../../../../../node/vm/copied-spec.ts'
-import { levelOfSpec } from '../../../../../node/vm/spec-levels.ts'
 import { vmSpec } from '../../../../../node/vm/spec-checks.ts'
-import { PAIRS } from '../../../../../protocols/features.ts'
 
 const WEB = { name: 'web', disks: [{ image: 'base' }], nics: [{ kind: 'user', forwards: ['8080:80'] }] }
 
@@ -24,7 +22,6 @@ test('a spec has no check that cannot reach its guest, and neither has a copy', 
   const spec = vmSpec.parse({ ...WEB, health: { checks: ['http:80', 'true'] } })
   t.deepEqual(copiedSpec(spec, 'copy', false).health, { checks: ['true'] })
   t.is(copiedSpec(spec, 'copy', true).health, undefined)
-  t.deepEqual([spec, vmSpec.parse({ ...WEB, watchdog: true })].map(levelOfSpec), [PAIRS, PAIRS])
 })
 
 for (const [answer, why] of [
