@@ -216,6 +216,7 @@ export class Groups {
         const others = isMesh ? [...this.#levelsOfSleepers(), ...this.#levelsOfSites()] : []
         return Math.min(this.voters.knownOutside(group), ...others)
       },
+      surveyedLevel: (group, peer) => this.voters.surveyedLevel(group, peer),
       mayVote: (from, group, generation) => {
         const { mesh } = this.agreement
         if (group.name !== mesh.name) return permissions.mayVote(from, group)

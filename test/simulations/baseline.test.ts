@@ -119,6 +119,22 @@ test('the removal of a dead member passes, and ends the wait for it', async (t) 
   t.true(mesh.world.nowMs - beginMs < BASELINE_SILENCE_MS - 15_000)
 })
 
+test('a learner whose heartbeats come back too late does not block the baseline', (t) => {
+  const mesh = new OldMesh({ aa: 2 })
+  const leader = mesh.cluster.leader('site') ?? mesh.host('aa-1')
+  const learner = mesh.cluster.hosts.find((host) => host !== leader)?.terms.name ?? ''
+  for (const host of mesh.cluster.hosts) host.kill()
+  mesh.upgrade(leader.terms.name)
+  const { site } = mesh.context(leader.terms.name).agreement
+  const hear = site.hear.bind(site)
+  site.hear = (message) =>
+    void mesh.world.after(message.kind === 'MsgHeartbeatResp' ? 5_000 : 0, () => hear(message))
+  mesh.upgrade(learner)
+  mesh.run(30_000)
+  t.is(site.level, OLD_LEVEL)
+  mesh.until('the baseline', () => site.level === BASELINE_LEVEL, PASS_OVER_MS)
+})
+
 test('a standby takes a VM over below the baseline', async (t) => {
   const mesh = new OldMesh({ aa: 3 })
   await mesh.type('vm protect web --rpo 0 --replica aa-2 --failover automatic --yes')

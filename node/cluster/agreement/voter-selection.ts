@@ -130,6 +130,10 @@ export class VoterSelection {
     return this.#selections.get(group)?.knownOutside() ?? 0
   }
 
+  surveyedLevel(group: string, peer: PeerId): number | undefined {
+    return this.#selections.get(group)?.surveyedLevel(peer)
+  }
+
   places(group: string): VoterPlaces {
     return this.#selections.get(group)?.places() ?? { voters: [], sides: [] }
   }
@@ -248,7 +252,11 @@ class GroupSelection {
   }
 
   knownOutside(): number {
-    return Math.min(...this.#survey.spares().map((peer) => this.#survey.answers.get(peer)?.level ?? 0))
+    return Math.min(...this.#survey.spares().map((peer) => this.surveyedLevel(peer) ?? 0))
+  }
+
+  surveyedLevel(peer: PeerId): number | undefined {
+    return this.#survey.answers.get(peer)?.level
   }
 
   places(): VoterPlaces {

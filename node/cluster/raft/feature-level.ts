@@ -13,21 +13,21 @@ export class GroupFeatureLevel {
   readonly #group: Levelled
   readonly #known: number
   readonly #knownOutside: () => number
-  readonly #isLongSilent: (member: MemberId) => boolean
+  readonly #isExcused: (member: MemberId) => boolean
   #isProposing = false
 
   /**
    * `known` is the feature level of this version, which simulations override. `knownOutside` returns the lowest level
-   * among reachable peers that follow the log without being members. `isLongSilent` returns whether the baseline need
-   * not wait for a member any longer.
+   * among reachable peers that follow the log without being members. `isExcused` returns whether the baseline need
+   * not wait any longer for a member's report.
    */
   constructor(
     group: Levelled,
     known = FEATURE_LEVEL,
     knownOutside: () => number = () => Infinity,
-    isLongSilent: (member: MemberId) => boolean = () => false,
+    isExcused: (member: MemberId) => boolean = () => false,
   ) {
-    this.#isLongSilent = isLongSilent
+    this.#isExcused = isExcused
     this.#group = group
     this.#known = known
     this.#knownOutside = knownOutside
@@ -40,7 +40,7 @@ export class GroupFeatureLevel {
   update(): void {
     const { role, level: agreed } = this.#group
     if (role !== 'leader' || agreed >= this.#known || this.#isProposing) return
-    const inside = levelToRaise(this.#group.status(), agreed, this.#isLongSilent) ?? agreed
+    const inside = levelToRaise(this.#group.status(), agreed, this.#isExcused) ?? agreed
     const level = Math.min(inside, this.#knownOutside())
     if (level <= agreed) return
     this.#isProposing = true

@@ -66,6 +66,8 @@ export type Dependencies = {
    * members.
    */
   knownOutside(group: string): number
+  /** On the leader, returns the feature level in a peer's last answer to the survey of voters. */
+  surveyedLevel?(group: string, peer: PeerId): number | undefined
   /** On the leader, returns whether heartbeats may slow down while the group is idle. */
   mayRest?(group: string): boolean
   /** The cache of heartbeat headers, shared by all groups of this peer. */
@@ -158,7 +160,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
       this,
       this.offered,
       () => deps.knownOutside(this.name),
-      (member) => this.#isLongSilent(member),
+      (member) => this.#isExcused(member),
     )
     this.#session = new ClientSession(this, clock, (asked, timeoutMs, done) =>
       this.request(this.#signed(asked), { timeoutMs, hops: 0 }, done),
@@ -211,10 +213,16 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     return { code: 'NO_LEADER', group: this.name, afterMs: PROPOSE_MS }
   }
 
-  /** Silence counts only since this peer's election, because followers do not hear each other. */
-  #isLongSilent(member: MemberId): boolean {
-    const ledMs = this.#ports.clock.nowMs() - this.#electedMs
-    return Math.min(ledMs, this.contact.sinceMs(peerOf(member)) ?? Infinity) >= BASELINE_SILENCE_MS
+  /**
+   * Returns whether the baseline need not wait for a member's report. Silence counts only since this peer's election,
+   * because followers do not hear each other. A distant learner is not silent, but its reports come too late to count
+   * (protocols/raft/replication.ts), so its answer to the survey of voters stands in for them.
+   */
+  #isExcused(member: MemberId): boolean {
+    if (this.#ports.clock.nowMs() - this.#electedMs < BASELINE_SILENCE_MS) return false
+    const peer = peerOf(member)
+    if ((this.contact.sinceMs(peer) ?? Infinity) >= BASELINE_SILENCE_MS) return true
+    return (this.#deps.surveyedLevel?.(this.name, peer) ?? 0) >= BASELINE_LEVEL
   }
 
   /** Opens the client session in advance, for a command that will follow soon. */
