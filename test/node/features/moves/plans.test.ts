@@ -55,6 +55,8 @@ const movesSince = (mesh: Mesh, id: string): string[] =>
       ({ kind, startedAt }) =>
         kind === 'move' && startedAt >= mesh.value<JobView>('bb-2', 'job.show', { name: id }).startedAt,
     )
+    // A move that begins during an election moves nothing, and the plan repeats it.
+    .filter(({ code, state }) => !(state === 'failed' && code === 'NO_LEADER'))
     .map(({ state, subject }) => `${subject} ${state}`)
     .toSorted()
 
