@@ -29,7 +29,7 @@ const ROOMS = [
   ['features'],
   ['api'],
   ['endpoints'],
-  ['cli', 'parts', 'packaging'],
+  ['cli', 'console', 'parts', 'packaging'],
 ]
 
 /** The same inside the folders that group several. */
@@ -74,23 +74,23 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['socks', /^protocols\/web\//],
   ['@opentelemetry/', /^node\/observation\/traces\/collector\.ts$/],
   ['nodemailer', /^node\/observation\/alerts\/mail\.ts$/],
-  ['commander', /^(node\/cli\/|simulator\/(cli|nightly\/main)\.ts$)/],
+  ['commander', /^(node\/(cli|console)\/|simulator\/(cli|nightly\/main)\.ts$)/],
   ['cli-table3', /^node\/cli\//],
-  ['hono', /^node\/(endpoints\/status\/|cli\/ui\/(routes|server))/],
-  ['@hono/', /^node\/(endpoints\/status\/|cli\/ui\/server)/],
-  ['ws', /^(node\/cli\/ui\/|protocols\/(libp2p\/web-|web\/)|test\/node\/cli\/ui\.test)/],
-  ['@xterm/', /^node\/cli\/ui\/page\//],
-  ['preact', /^node\/cli\/ui\/page\//],
-  ['@preact/', /^node\/cli\/ui\/page\//],
-  ['lucide-preact', /^node\/cli\/ui\/page\//],
-  ['uplot', /^node\/cli\/ui\/page\//],
+  ['hono', /^node\/(endpoints\/status\/|console\/(routes|server))/],
+  ['@hono/', /^node\/(endpoints\/status\/|console\/server)/],
+  ['ws', /^(node\/console\/|protocols\/(libp2p\/web-|web\/)|test\/node\/cli\/ui\.test)/],
+  ['@xterm/', /^node\/console\/page\//],
+  ['preact', /^node\/console\/page\//],
+  ['@preact/', /^node\/console\/page\//],
+  ['lucide-preact', /^node\/console\/page\//],
+  ['uplot', /^node\/console\/page\//],
   ['oidc-provider', /^test\/drills\/examples\.test\.ts$/],
   ['prom-client', /^node\/(observation\/metrics\.ts$|endpoints\/status\/)/],
   ['esbuild', /^node\/packaging\/(bundler|console|laptop)\.ts$/],
   ['pino', /^node\/base\/log\.ts$/],
   [
     'yaml',
-    /^test\/docs\/|^(node\/(base\/config\/(yaml|yaml-bounds|config)\.ts$|features\/fleets\/rules\/cloud-init\.ts$|vm\/|cli\/)|test\/node\/vm\/(secrets|spec-text|ssh-keys)\.)/,
+    /^test\/docs\/|^(node\/(base\/config\/(yaml|yaml-bounds|config)\.ts$|features\/fleets\/rules\/cloud-init\.ts$|vm\/|cli\/|console\/)|test\/node\/vm\/(secrets|spec-text|ssh-keys)\.)/,
   ],
   ['zod', /^((test\/)?node|simulator\/plan|test\/docs)\//],
   ['typescript', /^test\/unyielded\.ts$/],
@@ -100,7 +100,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
 
 /** Folders named after what they speak to: a package, a file system, a program, a person, a browser. */
 const ADAPTERS =
-  /^(protocols\/(libp2p|web)|storage\/(level|hypercore|files|backup)|migration\/(gateway|webtorrent)|node\/(drivers\/(common|container|contract|program)|drivers\/qemu|drivers\/network\/linux|cli|endpoints|packaging))\//
+  /^(protocols\/(libp2p|web)|storage\/(level|hypercore|files|backup)|migration\/(gateway|webtorrent)|node\/(drivers\/(common|container|contract|program)|drivers\/qemu|drivers\/network\/linux|cli|console|endpoints|packaging))\//
 
 /** Files outside those folders that touch the machine or wait, each with its reason. All others are cores and ports. */
 const SHELLS: Readonly<Record<string, string>> = {
@@ -325,7 +325,7 @@ const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
   // The keeper closes descriptors by itself, also on a host without Perl.
   "a peer's child processes get only their own descriptors": ({ code, file, imports }) =>
     imports.includes('node:child_process') &&
-    !/^(test|simulator|node\/(cli|packaging))\/|\/keeper\.ts$/.test(file)
+    !/^(test|simulator|node\/(cli|console|packaging))\/|\/keeper\.ts$/.test(file)
       ? [
           ...code.matchAll(
             /(?<![\w.])(?:spawn|spawnSync|execFile|execFileSync|fork)\((?!\s*\.\.\.closingOthers|\w+: )/g,

@@ -1,6 +1,6 @@
 /** `peer drain --undo --move-back`: ends the drain, and moves the VMs that it took away back as one plan. */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import { many } from '../endpoints/status/page/phrases.ts'
+import { many } from '../base/phrases.ts'
 import { envelopeOf, PARTIAL } from './failures.ts'
 import { moveSeveral } from './move-batch.ts'
 import { forecast, WHOLE_FORECAST_MS } from './move-start.ts'

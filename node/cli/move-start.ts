@@ -7,7 +7,7 @@ import { agreed } from './input/confirmation.ts'
 import { humanRange } from './output/human.ts'
 import { askDry, type Rehearsal } from './rehearsal.ts'
 import type { Session } from './session.ts'
-import { many } from '../endpoints/status/page/phrases.ts'
+import { many } from '../base/phrases.ts'
 
 /** If the forecast takes longer than this, the move begins without it. */
 const FORECAST_MS = 15_000

@@ -45,7 +45,7 @@ export function importedBy(folder: string): string[] {
   const names = new Set<string>()
   for (const file of globSync(`${FOLDERS}/**/*.{js,ts}`, {
     cwd: folder,
-    exclude: ['node/packaging/**', 'node/cli/ui/page/**'],
+    exclude: ['node/packaging/**', 'node/console/page/**'],
   })) {
     const text = readFileSync(join(folder, file), 'utf8')
     for (const [, name = ''] of text.matchAll(

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { buildSync } from 'esbuild'
 
 const ROOT = join(import.meta.dirname, '../..')
-const PAGE = 'node/cli/ui/page'
+const PAGE = 'node/console/page'
 
 const read = (...path: string[]): string => readFileSync(join(ROOT, ...path), 'utf8')
 

@@ -3,10 +3,10 @@ import { buildConsole } from './console.ts'
 import { pageHtml } from '../endpoints/status/page-html.ts'
 
 export const PAGE_SOURCES =
-  'node/{endpoints/status/{*.css,page-builder.ts,page/*},cli/ui/{model,page}/**/*.*,packaging/console.ts}'
+  'node/{endpoints/status/{*.css,page-builder.ts,page/*},base/phrases.ts,console/{model,page}/**/*.*,packaging/console.ts}'
 
 /** The text of each module, by its path without the extension, which differs between a checkout and a package. */
 export const BUILT_PAGES: Readonly<Record<string, () => string>> = {
   'node/endpoints/status/page-html': () => `export const pageHtml = () => ${JSON.stringify(pageHtml())}\n`,
-  'node/cli/ui/ui-files': () => `export const uiFiles = () => (${JSON.stringify(buildConsole())})\n`,
+  'node/console/ui-files': () => `export const uiFiles = () => (${JSON.stringify(buildConsole())})\n`,
 }

@@ -2,7 +2,7 @@
 import { clean } from '../../node/base/text.ts'
 import type { Comparison } from './comparison.ts'
 import { listed, type Terminal, wrapped } from './text.ts'
-import { many } from '../../node/endpoints/status/page/phrases.ts'
+import { many } from '../../node/base/phrases.ts'
 
 /** The most changed lines of an input file that the terminal shows. The HTML page has all changed lines. */
 const LINES_MAX = 20

@@ -1,6 +1,6 @@
 /** A report as one page that loads nothing and needs no JavaScript: the answer first, then what it rests on, down to the input. */
 import { html, type Hole, type Markup, name } from '../../node/endpoints/status/page/markup.ts'
-import { many } from '../../node/endpoints/status/page/phrases.ts'
+import { many } from '../../node/base/phrases.ts'
 import { sign } from '../../node/endpoints/status/page/signs.ts'
 import type { Measure, StudyResult } from '../study/result.ts'
 import {

@@ -15,6 +15,7 @@ const COPIED = [
   'node/packaging/project.ts',
   'node/packaging/pages.ts',
   'node/endpoints/status',
+  'node/base/phrases.ts',
   'protocols/amounts.ts',
   'protocols/shell-quoting.ts',
   'node/packaging/console.ts',

@@ -26,7 +26,7 @@ import {
   yesNo,
 } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 import type { Listed } from '../catalog/catalog.ts'
 
 export const IMAGES: Views = {

@@ -1,7 +1,7 @@
 /** Columns of `capacity` and `site prices`. */
 import { humanBytes } from '../../../protocols/amounts.ts'
 import type { CapacityView } from '../../rpc/operations/sites.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 import { count, fullName, MIB, time, view, type Views, WIDE } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
 

@@ -9,7 +9,7 @@ import { shownWithSites } from '../../base/text.ts'
 import { IMAGE } from './arguments.ts'
 import { copiesText, IMAGE_COPIES_COMMAND, pinCopies } from './image-copies.ts'
 import { watch } from '../output/watch.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
 const PEER = {

@@ -16,7 +16,7 @@ import type { Session } from '../session.ts'
 import { Wait } from '../waits/wait.ts'
 import { REPLACE } from './peer-offline.ts'
 import { RESTART } from './peer-restart.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 import { SLEEP_COMMANDS } from './peer-sleep.ts'
 import { PEER, PEER_OR_SELF } from './arguments.ts'
 

@@ -1,6 +1,6 @@
 /** `site evacuate` and `site return`: move all VMs of a site away, and bring them back. */
 import { listed } from '../../base/text.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { SiteMove } from '../columns/points.ts'
 import { type Command, type OptionRow, OWN } from '../command.ts'

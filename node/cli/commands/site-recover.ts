@@ -19,7 +19,7 @@ import { localTime } from '../input/times.ts'
 import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import { DETACH, showStarted } from './job.ts'
 import { bridgesOf, MAP_BRIDGE } from './vm-move.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { RULES } from '../../../protocols/error-rules.ts'
 

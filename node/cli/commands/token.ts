@@ -10,7 +10,7 @@ import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 
 /**
  * The timeout for creating the token of a spare machine that replaces a host. All peers are asked for the site's log

@@ -1,4 +1,4 @@
-/** The `ui` command, which opens the mesh in a browser. Its server and page are in ../ui/. */
+/** The `ui` command, which opens the mesh in a browser. Its server and page are in node/console/. */
 import type { Command } from '../command.ts'
 
 export const UI: Command = {
@@ -18,5 +18,5 @@ export const UI: Command = {
     ['ui --port 4790 --no-open', 'behind ssh -L'],
   ],
   timeout: '15s',
-  run: async (session) => (await import('../ui/server.ts')).serveUi(session),
+  run: async (session) => (await import('../../console/server.ts')).serveUi(session),
 }

@@ -6,7 +6,7 @@ import type { Session } from '../session.ts'
 import { momentOf } from '../input/times.ts'
 import { VM } from './arguments.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 
 export const REPLICA_COMMANDS: readonly Command[] = [
   {

@@ -4,7 +4,7 @@ import type { Row } from '../../base/separated-table.ts'
 import { parseTable } from '../../base/typed-table.ts'
 import { usage } from '../failures.ts'
 import { placesOf } from './price-times.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 
 const NUMBER = /^[-+]?(\d+([.,]\d+)?|[.,]\d+)$/
 /** Matches numbers such as 1,234, whose comma may be a decimal or a thousands separator. */

@@ -2,7 +2,7 @@
 import { span } from '../../../protocols/amounts.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
 import type { Session } from '../session.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 
 export function tellChoice(session: Session, choice: ChoiceView | undefined): void {
   for (const [at, { host, parts, score, seconds, site }] of choice?.offers.entries() ?? []) {

@@ -1,7 +1,7 @@
 /** Formats a job that is done. The last line says what has happened. */
 import { humanBytes, span } from '../../../protocols/amounts.ts'
 import { clean } from '../../base/text.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 import { JOB_KINDS, type JobKind } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { withLocalTimes } from '../input/times.ts'

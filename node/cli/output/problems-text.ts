@@ -2,7 +2,7 @@
 import { styleText } from 'node:util'
 import { shellLine } from '../../../protocols/shell-quoting.ts'
 import type { ProblemView } from '../../rpc/views.ts'
-import { span } from '../../endpoints/status/page/phrases.ts'
+import { span } from '../../base/phrases.ts'
 import { clean, listed, shownWithSites } from '../../base/text.ts'
 
 const TONES = { act: 'red', watch: 'yellow' } as const

@@ -9,7 +9,7 @@ import { moveActivity, percentDone, shownOf, stageOf, STAGES } from '../../endpo
 import { clean, jsonText } from '../../base/text.ts'
 import { humanDuration, humanRange } from './human.ts'
 import type { Io } from '../invocation.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 
 const LINE_MS = 1_000
 

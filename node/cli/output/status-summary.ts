@@ -1,6 +1,6 @@
 /** Formats the end of `godwit status`: the mesh in one line, and any unusual details of this peer. */
 import { clean, listed } from '../../base/text.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 import type { StatusView } from '../../rpc/views.ts'
 import { viewOf } from '../columns/columns.ts'
 

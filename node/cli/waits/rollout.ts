@@ -7,7 +7,7 @@ import { isPeerAway } from './job-poller.ts'
 import type { Session } from '../session.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
-import { many } from '../../endpoints/status/page/phrases.ts'
+import { many } from '../../base/phrases.ts'
 
 /** The default timeout of a rollout. Each wave of sites may have to wait for a night. */
 const ROLLOUT_MS = 7 * 24 * 3_600_000

@@ -7,7 +7,7 @@ import { after, type Replay, replaying } from '../../../node/placement/planner/r
 import type { Snapshot, SnapshotVm } from '../../../node/placement/planner/snapshot.ts'
 import { finish } from '../../../node/placement/planner/work.ts'
 import { resolved } from '../../../node/placement/policy/site-policy.ts'
-import { many, size } from '../../../node/endpoints/status/page/phrases.ts'
+import { many, size } from '../../../node/base/phrases.ts'
 import { isActive } from '../../../protocols/rate/schedule.ts'
 import { several } from '../../plan/faults.ts'
 import type { PlannedSite, PlannedVm } from '../../plan/mesh-plan.ts'

@@ -1,7 +1,7 @@
 /** Renders the table of the latest events with their causes. */
 import type { Happened, PageData } from './data.ts'
 import { html, type Markup, name } from './markup.ts'
-import { when } from './phrases.ts'
+import { when } from '../../../base/phrases.ts'
 
 /** Renders the peer of an event, and says whether the event happened on that peer or was only seen by it. */
 export const reportedBy = ({ isSeen, peer, site }: Happened): Markup =>

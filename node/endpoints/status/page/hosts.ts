@@ -2,7 +2,7 @@
 import type { Host, Look, PageData } from './data.ts'
 import { more } from './links.ts'
 import { html, type Markup, name } from './markup.ts'
-import { day, percent, size, span } from './phrases.ts'
+import { day, percent, size, span } from '../../../base/phrases.ts'
 import { bar, plot } from './signs.ts'
 
 const ROWS = 14

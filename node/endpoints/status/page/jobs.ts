@@ -3,7 +3,7 @@ import { shellLine } from '../../../../protocols/shell-quoting.ts'
 import type { Job, PageData, Vm } from './data.ts'
 import { moveActivity, percentDone, shownOf, stageOf, STAGES, stepName } from './job-steps.ts'
 import { html, type Markup, name } from './markup.ts'
-import { clock, part, rate, short, span } from './phrases.ts'
+import { clock, part, rate, short, span } from '../../../base/phrases.ts'
 
 /** The rate, in bytes per second, below which neither a speed nor a remaining time is shown. */
 const RATE_MIN = 1_000

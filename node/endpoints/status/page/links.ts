@@ -1,7 +1,7 @@
 /** Classifies the links between sites by their load, and renders the table of links. */
 import type { Link, Look, PageData, Site } from './data.ts'
 import { html, type Markup, name } from './markup.ts'
-import { measured, rate, span } from './phrases.ts'
+import { measured, rate, span } from '../../../base/phrases.ts'
 import { bar } from './signs.ts'
 
 /** A link that carries fewer bits per second than this is shown as idle, whatever its limit. */

@@ -6,7 +6,7 @@ import type { Job, Link, Look, PageData, Site } from './data.ts'
 import { busy, isCrowded, kindOf, linkTable, type LinkKind, load, lost, more } from './links.ts'
 import { tunnelTable } from './tunnels.ts'
 import { html, type Markup } from './markup.ts'
-import { many, measured, percent, span } from './phrases.ts'
+import { many, measured, percent, span } from '../../../base/phrases.ts'
 
 type MapPosition = { readonly x: number; readonly y: number; readonly onLeft: boolean }
 type Line = { readonly link: Link; readonly kind: LinkKind; readonly a: MapPosition; readonly b: MapPosition }

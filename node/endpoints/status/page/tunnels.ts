@@ -2,7 +2,7 @@
 import type { Look, PageData, Tunnel } from './data.ts'
 import { more } from './links.ts'
 import { html, type Markup, name } from './markup.ts'
-import { measured, size } from './phrases.ts'
+import { measured, size } from '../../../base/phrases.ts'
 
 const ROWS = 5
 

@@ -6,7 +6,7 @@ import { html, type Markup, name } from './markup.ts'
 import { stepName } from './job-steps.ts'
 import { downtime, leftMs, movesElsewhere } from './jobs.ts'
 import { busy, isCrowded } from './links.ts'
-import { clock, many, percent, span, when } from './phrases.ts'
+import { clock, many, percent, span, when } from '../../../base/phrases.ts'
 import { sign } from './signs.ts'
 import { reportedBy } from './events.ts'
 

@@ -4,7 +4,7 @@
  */
 import type { Look, PageData, Site, Vm } from './data.ts'
 import { html, type Markup, name } from './markup.ts'
-import { many, size, span } from './phrases.ts'
+import { many, size, span } from '../../../base/phrases.ts'
 import { plot, sign } from './signs.ts'
 
 const FEW = 60
