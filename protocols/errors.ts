@@ -4,7 +4,7 @@
  */
 import { RULES } from './error-rules.ts'
 import type { Row } from './errors/row.ts'
-import { spelled } from './phrases.ts'
+import { spelled } from './wording/phrases.ts'
 
 export type Code = keyof typeof RULES
 

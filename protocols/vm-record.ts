@@ -2,7 +2,7 @@
  * A VM's record: the fields that stay with it on every host and in every site. Both logs, the offer of a move and the grant carry it.
  * Its disks (disk-state.ts), host and epoch are not part of it, because each move replaces them.
  *
- * What an operator writes belongs in the spec, which needs no change here (node/vm/spec.ts). Any other field is one row below:
+ * What an operator writes belongs in the spec, which needs no change here (node/vm/spec/spec.ts). Any other field is one row below:
  * `since(LEVEL, optional(…))`, with a level in features.ts. test/node/vm/record.test.ts adds one, and follows it through moves and a
  * recovery.
  */
@@ -15,7 +15,7 @@ import { renewal } from './renewal.ts'
 
 export const VM_RECORD = {
   name,
-  /** The VM's spec as JSON (node/vm/stored-spec.ts). */
+  /** The VM's spec as JSON (node/vm/spec/stored-spec.ts). */
   spec: text(SPEC_BYTES_MAX),
   wanted: oneOf('running', 'stopped'),
   /**

@@ -20,7 +20,7 @@ import { SimPlaces } from './places.ts'
 import { formedMesh } from './formed-mesh.ts'
 import type { SimGuestImage } from './guest.ts'
 import { type HostTerms, knownPeers, SimHost } from './host.ts'
-import { type NetworkOptions, SimNetwork } from './network.ts'
+import { type NetworkOptions, SimNetwork } from './network/network.ts'
 import { type Random, random } from './random.ts'
 import type { World } from './world.ts'
 

@@ -12,7 +12,7 @@ import type {
   MachineEvent,
   MachineUsage,
 } from '../node/drivers/guests.ts'
-import { writeSpec } from '../node/vm/stored-spec.ts'
+import { writeSpec } from '../node/vm/spec/stored-spec.ts'
 import { compareEpochs, printEpoch, type Epoch } from '../protocols/epoch.ts'
 import { GodwitError } from '../protocols/errors.ts'
 import type { ImageId, VmId } from '../protocols/ids.ts'
@@ -23,7 +23,7 @@ import { counterContent, COUNTER_CHUNK, countOf, serialLines, type Session } fro
 import { outcomeOf } from './outcome-of.ts'
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
-import type { VmSpec } from '../node/vm/spec.ts'
+import type { VmSpec } from '../node/vm/spec/spec.ts'
 import { isContainer, CHANGES_SLOT, isImageOf } from '../node/vm/runtimes.ts'
 import type { Plugs } from '../node/vm/plugging.ts'
 import { diskIn, slotted } from '../node/vm/disk-slots.ts'

@@ -1,10 +1,10 @@
 /** Simulates the files with VMs' user data. A written file is durable at once. */
-import type { UserDataFiles } from '../node/vm/user-data-files.ts'
+import type { UserDataFiles } from '../node/vm/user-data/user-data-files.ts'
 import { ok } from '../protocols/outcome.ts'
 import type { World } from './world.ts'
 import { hash } from 'node:crypto'
 import type { SealingKeys } from '../node/reconcile/host-secrets.ts'
-import { publicKeyOf } from '../node/vm/envelope.ts'
+import { publicKeyOf } from '../node/vm/user-data/envelope.ts'
 
 /** The time to write and sync a small file. */
 const WRITE_MS = 3

@@ -125,7 +125,7 @@ const grantShape = record(
     version: optional(recordVersion),
     /** When an operator last asked for the wanted state. A fleet tells an operator's stop from its own by this time. */
     askedMs: optional(integer(0, 2 ** 52)),
-    /** The VM's place in its fleet, as JSON (node/state/site-fleets.ts). */
+    /** The VM's place in its fleet, as JSON (node/state/fleets/site-fleets.ts). */
     membership: optional(text(2 * PROPOSAL_BYTES_MAX)),
     /** The newest terms of the lease under which another site may take the VM over. */
     lease: optional(siteLease),

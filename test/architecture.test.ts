@@ -167,7 +167,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/open-ports.ts': 'opens the real ports',
   'node/cluster/data-folder/snapshot-files.ts': 'writes files that an operator asked for',
   'node/start.ts': 'opens, composes and starts a peer',
-  'node/vm/user-data-files.ts': 'reads and writes the user data of VMs',
+  'node/vm/user-data/user-data-files.ts': 'reads and writes the user data of VMs',
   'node/observation/diagnosis.ts': 'profiles this process, and reads files',
   'node/observation/proc.ts': 'reads /proc',
   'simulator/features.ts': 'loads modules',

@@ -16,7 +16,7 @@
 import { type DiskState, hasImages, without } from '../../protocols/disk-state.ts'
 import type { DiskWork } from '../../protocols/disk-work.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
-import { spelled } from '../../protocols/phrases.ts'
+import { spelled } from '../../protocols/wording/phrases.ts'
 import {
   addCosts,
   type Began,

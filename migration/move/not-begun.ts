@@ -4,7 +4,7 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { Phase } from './source.ts'
-import { spelled } from '../../protocols/phrases.ts'
+import { spelled } from '../../protocols/wording/phrases.ts'
 
 /**
  * The phases before the log marks the VM as moving. If the source restarts in one of these phases, the move's job is

@@ -4,7 +4,7 @@ import { allVersions } from '../features/images/store/versions.ts'
 import { showJobs, showPeers, showTokens } from '../features/mesh/show.ts'
 import { listedVms } from '../features/vms/list.ts'
 import { networksOf } from '../state/networks.ts'
-import { projectsOf } from '../state/projects.ts'
+import { projectsOf } from '../state/access/projects.ts'
 import { showPlans } from '../toolkit/jobs/plan-view.ts'
 import { showSleepJobs } from '../toolkit/jobs/sleep-view.ts'
 

@@ -7,7 +7,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
 import { admitOperator, type Login, type Welcome } from '../features/mesh/operators.ts'
 import type { MeshState } from '../state/mesh.ts'
-import { ALL_RIGHTS, describeRights } from '../state/rights.ts'
+import { ALL_RIGHTS, describeRights } from '../state/access/rights.ts'
 import type { Asking } from './scopes/gate.ts'
 import type { Context } from '../features/context.ts'
 

@@ -2,7 +2,7 @@
 import type { Failure } from '../../protocols/errors.ts'
 import { findVm } from '../toolkit/lookup.ts'
 import { limitOf } from '../vm/runtime-limits.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import type { Context } from '../features/context.ts'
 
 const NEEDS: Readonly<Record<string, Parameters<typeof limitOf>[1]>> = {

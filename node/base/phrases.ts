@@ -1,5 +1,5 @@
 /** Formats times, sizes and rates for the status page. A non-breaking space keeps a number and its unit on one line. */
-import { byteUnitOf, figureOf, humanBytes, span as plainSpan } from '../../protocols/amounts.ts'
+import { byteUnitOf, figureOf, humanBytes, span as plainSpan } from '../../protocols/wording/amounts.ts'
 
 const HOUR = 3_600_000
 const DAY = 24 * HOUR

@@ -2,7 +2,7 @@
 import { type BareCode, because, type Cause, readCause, type Reason } from '../../protocols/causes.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { UNPROTECTED_WHY_MAX } from '../../protocols/limits.ts'
-import type { Words } from '../../protocols/phrases.ts'
+import type { Words } from '../../protocols/wording/phrases.ts'
 import { shortened } from './text.ts'
 
 export const SITE_UNREACHABLE = because('site-unreachable', 'no peer of that site is connected')

@@ -4,7 +4,7 @@ import { needsAdmin } from '../api/scopes/table.ts'
 import { VERSION } from '../base/version.ts'
 import { type Method, OPERATIONS } from '../rpc/operations.ts'
 import { mayAsk } from '../rpc/roles.ts'
-import type { Rights } from '../state/rights.ts'
+import type { Rights } from '../state/access/rights.ts'
 import { sizeAliasesOf } from './files/schema.ts'
 
 type Schema = z.core.JSONSchema.JSONSchema

@@ -3,12 +3,12 @@
  * The rule that would be in force comes from a dry run, because only the VM's site knows what the VM inherits.
  */
 import type { Answer } from '../rpc/operations.ts'
-import { DEFAULT_KEEP, isSynchronous, lifetimeMs } from '../vm/protection.ts'
-import type { IsNear } from '../vm/rule-kinds.ts'
-import { keepOf, keepsAll, lossesOfFailover, lossesOfRule } from '../vm/protection-losses.ts'
-import { specChangesFor } from '../vm/rule-changes.ts'
-import type { Protection, RuleChange } from '../vm/spec-protection.ts'
-import type { VmSpec } from '../vm/spec.ts'
+import { DEFAULT_KEEP, isSynchronous, lifetimeMs } from '../vm/protection/protection.ts'
+import type { IsNear } from '../vm/protection/rule-kinds.ts'
+import { keepOf, keepsAll, lossesOfFailover, lossesOfRule } from '../vm/protection/protection-losses.ts'
+import { specChangesFor } from '../vm/protection/rule-changes.ts'
+import type { Protection, RuleChange } from '../vm/spec/spec-protection.ts'
+import type { VmSpec } from '../vm/spec/spec.ts'
 import { checkExact } from './exact-names.ts'
 import { unlessOlder } from './failures.ts'
 import { confirmed, needsConsent } from './input/confirmation.ts'
@@ -94,7 +94,7 @@ export async function confirmedSiteRule(
   changes: Record<string, unknown> | null,
 ): Promise<boolean> {
   if (!needsConsent(session) || (changes !== null && Object.keys(changes).length === 0)) return true
-  const { merge } = await import('../vm/changed-spec.ts')
+  const { merge } = await import('../vm/spec/changed-spec.ts')
   const tried = await unlessOlder(session.get('site.protect', { changes, dryRun: true }))
   const after = tried ?? ((merge(before, changes) ?? {}) as Protection)
   const losses = lossesOfRule(before, after, await nearTo(session, before.site, before))
@@ -147,6 +147,6 @@ async function lossesOfPoints(session: Session, { vm }: Shown, keep: string): Pr
 /** Returns the rule after a change at a site of release 0.3.0 or earlier. The site's rule is unknown, and counts as none. */
 async function ruleOfOlder({ protect = {}, spec }: Shown, changes: Changes): Promise<Protection> {
   if (changes.protect === undefined) return protect
-  const { merge } = await import('../vm/changed-spec.ts')
+  const { merge } = await import('../vm/spec/changed-spec.ts')
   return merge(spec.protect ?? {}, changes.protect) ?? {}
 }

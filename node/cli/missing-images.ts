@@ -2,7 +2,7 @@
  * Pulls the images that a new VM needs and that only other sites have, and reports what the download costs. An operator
  * at a terminal is asked first. The image of a new container may also come from its registry.
  */
-import { humanBytes } from '../../protocols/amounts.ts'
+import { humanBytes } from '../../protocols/wording/amounts.ts'
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { agreed, asksOperator } from './input/confirmation.ts'
 import { follow } from './waits/job.ts'

@@ -1,5 +1,5 @@
 /** Starts one move and follows it. */
-import { humanBytes, span } from '../../protocols/amounts.ts'
+import { humanBytes, span } from '../../protocols/wording/amounts.ts'
 import { describeFailure, failureOf } from '../../protocols/errors.ts'
 import type { MoveForecast } from '../rpc/views.ts'
 import { start } from './commands/job.ts'

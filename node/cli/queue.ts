@@ -6,7 +6,7 @@ import { must } from '../../protocols/outcome.ts'
 import { parseDuration } from '../base/duration.ts'
 import { msOfUlid } from '../base/ulid.ts'
 import type { Answer, Params } from '../rpc/operations.ts'
-import type { NewSpec } from '../vm/spec.ts'
+import type { NewSpec } from '../vm/spec/spec.ts'
 import type { OptionRow } from './command.ts'
 import { usage } from './failures.ts'
 import type { Session } from './session.ts'
@@ -105,7 +105,7 @@ export async function enqueueChanges(
   waiting: Waiting,
   params: { readonly changes: Record<string, unknown> },
 ): Promise<number> {
-  const { changeSpec } = await import('../vm/changed-spec.ts')
+  const { changeSpec } = await import('../vm/spec/changed-spec.ts')
   if (waiting.detail !== undefined) must(changeSpec(waiting.detail.spec, params.changes))
   return enqueue(session, waiting, 'vm.set', params)
 }

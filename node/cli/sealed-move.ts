@@ -4,8 +4,8 @@
  */
 import { GodwitError } from '../../protocols/errors.ts'
 import type { MoveForecast } from '../rpc/views.ts'
-import { audienceOf } from '../vm/envelope.ts'
-import { splitSealed } from '../vm/sealed-user-data.ts'
+import { audienceOf } from '../vm/user-data/envelope.ts'
+import { splitSealed } from '../vm/user-data/sealed-user-data.ts'
 import type { Session } from './session.ts'
 
 /**

@@ -2,13 +2,13 @@
  * Guards read-modify-write changes of a spec against concurrent changes. A merge patch replaces a whole list, so it
  * could undo another command's change.
  */
-import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../vm/spec-conflicts.ts'
+import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../vm/spec/spec-conflicts.ts'
 import { causeOfError, envelopeOf } from './failures.ts'
 import type { Session } from './session.ts'
 
 /** Returns the parameters of `vm.set` that make it fail unless the VM still has this spec. */
 export const boundTo = async (spec: object): Promise<{ ifDigest: string }> => ({
-  ifDigest: (await import('../vm/spec-digest.ts')).digestOf(spec),
+  ifDigest: (await import('../vm/spec/spec-digest.ts')).digestOf(spec),
 })
 
 /**

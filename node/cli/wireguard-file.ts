@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { isIPv6 } from 'node:net'
-import { publicKeyOf } from '../vm/envelope.ts'
+import { publicKeyOf } from '../vm/user-data/envelope.ts'
 import { usage } from './failures.ts'
 import { portOf, reportChange } from './network-changes.ts'
 import type { Session } from './session.ts'

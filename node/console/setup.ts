@@ -8,7 +8,7 @@ import { allProjects, allSites, thisSite, wholeMesh } from '../api/scopes/mesh-c
 import { needsAdmin, ruleOf } from '../api/scopes/table.ts'
 import type { Method } from '../rpc/operations.ts'
 import { mayAsk } from '../rpc/roles.ts'
-import { ALL_RIGHTS, type Rights } from '../state/rights.ts'
+import { ALL_RIGHTS, type Rights } from '../state/access/rights.ts'
 import { readCatalog } from '../cli/catalog/catalog.ts'
 import { chosenLogin } from '../cli/logins.ts'
 import type { Session } from '../cli/session.ts'

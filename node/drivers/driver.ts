@@ -18,7 +18,7 @@ import type { Moment, ResumeFrom } from './moment.ts'
 import type { ReadFiles } from './point-files.ts'
 import type { Plugs } from '../vm/plugging.ts'
 import type { Pairing } from './pairing.ts'
-import type { VmSpec } from '../vm/spec.ts'
+import type { VmSpec } from '../vm/spec/spec.ts'
 import type { Failure } from '../../protocols/errors.ts'
 
 export type Driver<Handle = unknown> = {

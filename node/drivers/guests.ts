@@ -7,7 +7,7 @@ import type { VmId } from '../../protocols/ids.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { ProcessUsage } from '../base/processes.ts'
-import type { VmSpec } from '../vm/spec.ts'
+import type { VmSpec } from '../vm/spec/spec.ts'
 import type { LoopbackOpen } from '../vm/vm-marks.ts'
 
 /** The state of a machine. A `held` machine has a moving guest's memory, but its CPUs do not run (guest-transfer.ts). */

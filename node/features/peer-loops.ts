@@ -1,6 +1,6 @@
 /** Lists the loops that every peer runs, whichever features it has loaded. */
 import { routineOf, sleep } from '../base/routine.ts'
-import { fleetsOf } from '../state/mesh-fleets.ts'
+import { fleetsOf } from '../state/fleets/mesh-fleets.ts'
 import { isRemoved } from '../state/mesh.ts'
 import { memory } from '../toolkit/feature.ts'
 import type { Interrupted } from '../toolkit/jobs/jobs.ts'

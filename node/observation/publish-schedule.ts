@@ -25,7 +25,7 @@ import {
 import { pack } from '../../protocols/telemetry/compact-digest.ts'
 import { type Digest, digest, type Sample, sample } from '../../protocols/telemetry/messages.ts'
 import type { FleetReport } from '../../protocols/fleets.ts'
-import { RESULTS } from '../state/fleet-judge.ts'
+import { RESULTS } from '../state/fleets/fleet-judge.ts'
 
 export type Schedule = {
   readonly sample: Beat

@@ -36,9 +36,9 @@ import { isWitness, type SiteState } from '../state/site.ts'
 import type { Network } from './network.ts'
 import type { Knowledge } from '../cluster/agreement/candidate-survey.ts'
 import { BASELINE_LEVEL } from '../../protocols/features.ts'
-import { hasLimitedSites, isTrusted } from '../state/site-rights.ts'
+import { hasLimitedSites, isTrusted } from '../state/access/site-rights.ts'
 import { isResting } from '../state/sleep.ts'
-import { hostFleetOf } from '../state/mesh-fleets.ts'
+import { hostFleetOf } from '../state/fleets/mesh-fleets.ts'
 
 type Dependencies = {
   readonly network: Pick<Network, 'authority' | 'border' | 'knownPeers' | 'patience' | 'permissions' | 'rpc'>

@@ -13,8 +13,8 @@
 import { archNamed } from '../vm/clauses.ts'
 import { archOf } from '../vm/hardware.ts'
 import { driverOf, QEMU } from '../vm/runtimes.ts'
-import type { VmSpec } from '../vm/spec.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import type { VmSpec } from '../vm/spec/spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { rulesOf } from './rules.ts'
 

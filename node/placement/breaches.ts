@@ -2,7 +2,7 @@
  * Finds the hard placement rules that VMs break on their present hosts. That happens after a new rule, a new label, a
  * failover, or a move of half a group.
  */
-import { spelled } from '../../protocols/phrases.ts'
+import { spelled } from '../../protocols/wording/phrases.ts'
 import { firstDefined } from '../base/collections.ts'
 import { CAPACITY, demandOf } from '../state/capacity.ts'
 import { isOver } from '../state/plans.ts'

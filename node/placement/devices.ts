@@ -2,7 +2,7 @@
  * Checks whether a host can give a VM its devices: the host has devices of these names, no other VM holds them, and
  * they are ready.
  */
-import type { Words } from '../../protocols/phrases.ts'
+import type { Words } from '../../protocols/wording/phrases.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import { firstDefined } from '../base/collections.ts'
 import { hasDevice, holds, whyHeld } from '../state/devices.ts'

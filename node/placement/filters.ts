@@ -6,7 +6,7 @@
  * proposes, so a new row needs no feature level. For two placements at the same moment the log checks capacity and ties
  * again (state/capacity.ts, state/ties.ts).
  */
-import type { Words } from '../../protocols/phrases.ts'
+import type { Words } from '../../protocols/wording/phrases.ts'
 import { CAPACITY } from '../state/capacity.ts'
 import { whyNoMember, whyNoNat, whyUnable } from './needs.ts'
 import type { Host, PlaceRequest } from './request.ts'

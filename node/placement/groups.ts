@@ -3,7 +3,7 @@
  * hosts that hold its data, or a failover.
  */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
-import { spelled } from '../../protocols/phrases.ts'
+import { spelled } from '../../protocols/wording/phrases.ts'
 import { tiesOf } from '../state/ties.ts'
 import { isHard, nameOfTie, type Tie } from '../vm/placement-rules.ts'
 import { FILTERS, type Host, type PlaceRequest } from './filters.ts'

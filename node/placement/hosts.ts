@@ -6,7 +6,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { demandOf, hostLoads } from '../state/capacity.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
 import type { Host, Logs, PlacedVm, PlaceRequest } from './filters.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 
 export const logsOf = ({
   mesh,

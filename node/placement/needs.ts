@@ -5,18 +5,18 @@
 import { vlanBridge } from '../vm/vlans.ts'
 import { overlaps } from '../../protocols/ipv4.ts'
 import { HOST_BRIDGES_MAX } from '../../protocols/limits.ts'
-import type { Words } from '../../protocols/phrases.ts'
+import type { Words } from '../../protocols/wording/phrases.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import type { MeshState } from '../state/mesh.ts'
 import { networkNamed } from '../state/networks.ts'
 import { BASE_MODEL, CPU_LEVELS } from '../vm/cpu-levels.ts'
-import type { VmSpec } from '../vm/spec.ts'
-import { keysOfNewer, specOf, unsupportedIn } from '../vm/stored-spec.ts'
+import type { VmSpec } from '../vm/spec/spec.ts'
+import { keysOfNewer, specOf, unsupportedIn } from '../vm/spec/stored-spec.ts'
 import { firstDefined } from '../base/collections.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { driverOf, QEMU, sharesKernel } from '../vm/runtimes.ts'
 import { hasNat } from '../vm/forwards.ts'
-import { foldersOf } from '../vm/container-folders.ts'
+import { foldersOf } from '../vm/containers/container-folders.ts'
 
 type Need = (spec: VmSpec, has: Abilities, mesh: MeshState | undefined) => Words | undefined
 
@@ -164,7 +164,7 @@ export const needsOf = ({
   nics.map(({ bridge, network, vlan }) => [bridge, vlan, network]),
 ]
 
-/** Matches the spec keys that a site accepts only once all of its hosts know them (node/vm/spec-levels.ts). */
+/** Matches the spec keys that a site accepts only once all of its hosts know them (node/vm/spec/spec-levels.ts). */
 const GATED =
   /^(protect|health|watchdog|placement|project|devices|pool|tags|services|os|uuid|disks\[\d+\]\.bus|nics\[\d+\]\.(model|network|rateMbit))$/
 

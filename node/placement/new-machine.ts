@@ -5,7 +5,7 @@
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT } from '../vm/cpu-levels.ts'
 import type { Host } from './filters.ts'
-import type { NewSpec, VmSpec } from '../vm/spec.ts'
+import type { NewSpec, VmSpec } from '../vm/spec/spec.ts'
 import { keyOfLayoutTwo } from '../vm/hardware.ts'
 import { driverOf, QEMU, isOfProgram } from '../vm/runtimes.ts'
 

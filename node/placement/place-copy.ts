@@ -2,7 +2,7 @@
  * Chooses the standby of a VM. It prefers a host that the VM's rule names, and then a host that can run the VM over a
  * host that can only store it.
  */
-import { spelled } from '../../protocols/phrases.ts'
+import { spelled } from '../../protocols/wording/phrases.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { standbyOf } from '../state/pair-status.ts'
 import type { SiteVm } from '../state/site.ts'

@@ -6,7 +6,7 @@
  * Invariant (test/node/placement): the chosen host stays within its capacity.
  */
 import type { PeerId } from '../../protocols/ids.ts'
-import type { Words } from '../../protocols/phrases.ts'
+import type { Words } from '../../protocols/wording/phrases.ts'
 import { compare, firstDefined } from '../base/collections.ts'
 import { CAPACITY } from '../state/capacity.ts'
 import { tiesOf } from '../state/ties.ts'

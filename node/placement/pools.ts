@@ -3,7 +3,7 @@
  * folder (state/capacity.ts), and the host publishes the parts. A VM that moves to a host without its pool goes into
  * the data folder, so a missing pool never keeps it from running.
  */
-import { spelled, type Words } from '../../protocols/phrases.ts'
+import { spelled, type Words } from '../../protocols/wording/phrases.ts'
 import { CAPACITY, demandOf } from '../state/capacity.ts'
 import { standbyOf } from '../state/pair-status.ts'
 import { poolIn } from '../vm/pools.ts'

@@ -4,11 +4,11 @@
  */
 import { siteNamed } from '../state/mesh.ts'
 import { derived } from '../state/mesh-index.ts'
-import { isSynchronous } from '../vm/protection.ts'
-import type { Protection } from '../vm/spec-protection.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { isSynchronous } from '../vm/protection/protection.ts'
+import type { Protection } from '../vm/spec/spec-protection.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import type { Host, Logs } from './request.ts'
-import { ruleInForce } from '../vm/rule-kinds.ts'
+import { ruleInForce } from '../vm/protection/rule-kinds.ts'
 
 /** The penalty for the host that holds a VM's replicas: ten times the difference between an empty and a full host. */
 export const HOLDER_POINTS = -1_000

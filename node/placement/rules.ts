@@ -1,5 +1,5 @@
 /** Compares a host with the `placement` of a VM: which rule excludes it, and which preferences it meets. */
-import type { Words } from '../../protocols/phrases.ts'
+import type { Words } from '../../protocols/wording/phrases.ts'
 import { firstDefined } from '../base/collections.ts'
 import { derived } from '../state/mesh-index.ts'
 import type { SiteVm } from '../state/site.ts'

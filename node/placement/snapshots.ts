@@ -1,12 +1,12 @@
 /** Translates hosts, VMs and their rules for the planner (planner/snapshot.ts). */
-import type { Words } from '../../protocols/phrases.ts'
+import type { Words } from '../../protocols/wording/phrases.ts'
 import { compare, firstDefined } from '../base/collections.ts'
 import { CAPACITY, demandOf } from '../state/capacity.ts'
 import { reservedAt, standbyOf } from '../state/pair-status.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
 import { isBySite, tiesOf } from '../state/ties.ts'
 import type { Tie as WrittenTie } from '../vm/placement-rules.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
 import { requestOf } from './hosts.ts'
 import { needsOf } from './needs.ts'
@@ -16,7 +16,7 @@ import { knownAt, pointsAt, rulesOf, whyUnmet } from './rules.ts'
 import { portsOf } from './taken-ports.ts'
 import { isOfProgram } from '../vm/runtimes.ts'
 import { holdsReplicas } from './replica-holders.ts'
-import { foldersOf } from '../vm/container-folders.ts'
+import { foldersOf } from '../vm/containers/container-folders.ts'
 
 /**
  * The number of VMs that are translated between two yields. They take a few ms with 256 hosts, if each VM has different

@@ -4,11 +4,11 @@
  */
 import type { DiskState } from '../../protocols/disk-state.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
-import type { Words } from '../../protocols/phrases.ts'
+import type { Words } from '../../protocols/wording/phrases.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import type { SiteVm } from '../state/site.ts'
 import { changesFor, imagesFor, isGap } from '../vm/disk-slots.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import { whyUnready } from './devices.ts'
 import { placedVms } from './hosts.ts'
 import { whyUnable } from './needs.ts'

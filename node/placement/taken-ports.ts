@@ -1,7 +1,7 @@
 /** Finds conflicts between forwarded ports. A port of a host can lead to only one guest at a time. */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { hostPort } from '../vm/forwards.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import type { PlacedVm } from './filters.ts'
 import { because, type Reason } from '../../protocols/causes.ts'
 

@@ -22,16 +22,16 @@ import {
   isGap,
   leavingSlots,
 } from '../vm/disk-slots.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import type { CapturedDisk, Disks } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Events } from '../base/events/event-log.ts'
 import type { Steps } from './steps.ts'
 import type { Dependencies } from './wanted-state.ts'
 import type { Renewal } from '../../protocols/renewal.ts'
-import type { UserDataFiles } from '../vm/user-data-files.ts'
+import type { UserDataFiles } from '../vm/user-data/user-data-files.ts'
 import { UPDATE_SNAPSHOT_MS } from '../../protocols/limits.ts'
-import { isStack } from '../vm/container-members.ts'
+import { isStack } from '../vm/containers/container-members.ts'
 import { CHANGES_SLOT, isContainer, isImageOf } from '../vm/runtimes.ts'
 
 export type DiskChangePorts = {

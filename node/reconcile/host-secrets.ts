@@ -1,5 +1,5 @@
 /**
- * Opens envelopes of sealed secrets (node/vm/envelope.ts) on this host. A host that is not a recipient of an envelope
+ * Opens envelopes of sealed secrets (node/vm/user-data/envelope.ts) on this host. A host that is not a recipient of an envelope
  * asks the other hosts of its site to add it, and stores the result with the VM's user data. From then on it can start
  * that VM without help.
  *
@@ -12,11 +12,11 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Identity } from '../../storage/records.ts'
 import { firstFound } from '../base/tasks.ts'
 import type { Rpc } from '../rpc/rpc.ts'
-import { DEFAULT_PROJECT } from '../state/projects.ts'
-import { audienceOf, sealedAlsoFor, type SecretValues, unseal } from '../vm/envelope.ts'
-import { splitSealed } from '../vm/sealed-user-data.ts'
-import { fillSecrets } from '../vm/secret-filling.ts'
-import type { UserDataFiles } from '../vm/user-data-files.ts'
+import { DEFAULT_PROJECT } from '../state/access/projects.ts'
+import { audienceOf, sealedAlsoFor, type SecretValues, unseal } from '../vm/user-data/envelope.ts'
+import { splitSealed } from '../vm/user-data/sealed-user-data.ts'
+import { fillSecrets } from '../vm/user-data/secret-filling.ts'
+import type { UserDataFiles } from '../vm/user-data/user-data-files.ts'
 
 /** The X25519 keys: `own` is this host's private key, and `of` returns a peer's public key. */
 export type SealingKeys = { readonly own: Uint8Array; of(peer: PeerId): Uint8Array }

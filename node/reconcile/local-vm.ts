@@ -9,7 +9,7 @@ import type { Began } from '../../protocols/move/messages.ts'
 import type { Arrival, Grant, HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { Machine, PauseReason } from '../drivers/guests.ts'
 import type { Operation } from './plan.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 
 export type LocalVm = {
   readonly vm: VmId

@@ -5,7 +5,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import { endGuest, powerOff, type ShutdownPorts } from './actions.ts'
 import type { LocalVm } from './local-vm.ts'
 import { stopOrder } from './stop-order.ts'

@@ -1,11 +1,11 @@
 /**
  * Moves cloud-init's user data out of replicated state, where older versions put it, into files on the VM's host
- * (node/vm/withheld-user-data.ts explains why).
+ * (node/vm/user-data/withheld-user-data.ts explains why).
  */
 import type { SingleFlight } from '../base/single-flight.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import type { UserDataDependencies } from './user-data.ts'
-import { userDataIn } from '../vm/withheld-user-data.ts'
+import { userDataIn } from '../vm/user-data/withheld-user-data.ts'
 
 /**
  * Writes the user data in the specs of this host's VMs to files, and proposes its removal from the replicated state.

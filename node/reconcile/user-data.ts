@@ -1,9 +1,9 @@
-/** Decides when a host keeps cloud-init's user data in a file (node/vm/withheld-user-data.ts explains why it does). */
+/** Decides when a host keeps cloud-init's user data in a file (node/vm/user-data/withheld-user-data.ts explains why it does). */
 import type { Clock } from '../../protocols/clock.ts'
 import { elapsedMs } from '../../protocols/dates.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
-import type { UserDataFiles } from '../vm/user-data-files.ts'
+import type { UserDataFiles } from '../vm/user-data/user-data-files.ts'
 import type { Vms } from './vms.ts'
 
 /** A user data file whose VM was never created is deleted after a day. */

@@ -27,7 +27,7 @@ import type { Moment } from '../drivers/moment.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
 import { type CapturedDisk, lookUpDisks } from '../drivers/disks.ts'
 import { areDisksOf, areOutOfReach, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
-import type { UserDataFiles } from '../vm/user-data-files.ts'
+import type { UserDataFiles } from '../vm/user-data/user-data-files.ts'
 import {
   type ActionPorts,
   ACTIONS,

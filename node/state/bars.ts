@@ -4,10 +4,10 @@
  */
 import type { VmId } from '../../protocols/ids.ts'
 import { BARRED_VMS_MAX } from '../../protocols/limits.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import { isCreatedAfter, isSameMachine } from '../vm/twins.ts'
 import { homeOf, type MeshState } from './mesh.ts'
-import { isLimited } from './site-rights.ts'
+import { isLimited } from './access/site-rights.ts'
 import type { SiteState } from './site.ts'
 
 /**

@@ -5,7 +5,7 @@
 import type { Failure } from '../../protocols/errors.ts'
 import { CHECKED_CHANGES } from '../../protocols/features.ts'
 import { optional, since, text } from '../../protocols/shape.ts'
-import { digestOf } from '../vm/spec-digest.ts'
+import { digestOf } from '../vm/spec/spec-digest.ts'
 
 const DIGITS = 16
 

@@ -8,7 +8,7 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import type { Words } from '../../protocols/phrases.ts'
+import type { Words } from '../../protocols/wording/phrases.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import { agreedSpec } from './vm-spec.ts'
 import { standbyOf } from './pair-status.ts'

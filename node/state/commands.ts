@@ -18,7 +18,7 @@ import { failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Machine } from '../../protocols/raft/envelope.ts'
 import { type Fields, record, type RecordOf, type Shape, since, tagged } from '../../protocols/shape.ts'
 import type { MeshState } from './mesh.ts'
-import type { Proposer } from './proposers.ts'
+import type { Proposer } from './access/proposers.ts'
 import { answeredAt } from './released/refusals.ts'
 import type { SiteState } from './site.ts'
 

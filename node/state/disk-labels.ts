@@ -4,8 +4,8 @@ import type { DiskState } from '../../protocols/disk-state.ts'
 import type { DiskRevision } from '../../protocols/fleets.ts'
 import type { Grant } from '../../storage/records.ts'
 import { changesFor, diskIn } from '../vm/disk-slots.ts'
-import { specOf } from '../vm/stored-spec.ts'
-import { type Member, type Membership, membershipOf } from './site-fleets.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
+import { type Member, type Membership, membershipOf } from './fleets/site-fleets.ts'
 
 /** What a host knows of its disks (node/drivers/disks.ts). */
 type HostDisks = {

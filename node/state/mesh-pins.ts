@@ -3,7 +3,7 @@ import { type ImageId, type PeerId, peerId, siteId } from '../../protocols/ids.t
 import { COPIES_MAX, MESH_PINS_MAX } from '../../protocols/limits.ts'
 import { dictionary, integer, list, type Of, record, text } from '../../protocols/shape.ts'
 import { imageVersion } from './site.ts'
-import { hasRole } from './site-rights.ts'
+import { hasRole } from './access/site-rights.ts'
 
 export const pinnedFields = {
   // The pin repeats the catalog's entry, so that the image can be used after the loss of its site.

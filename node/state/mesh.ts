@@ -3,8 +3,8 @@
  * that ever left the site in which it was created (design.md, section 3). Its commands are in mesh-commands/.
  */
 import { codec } from '../../protocols/codec.ts'
-import { limits } from './site-rights.ts'
-import { formerSigners, givenUpFields, signers } from './signers.ts'
+import { limits } from './access/site-rights.ts'
+import { formerSigners, givenUpFields, signers } from './access/signers.ts'
 import { compareHomes, epoch, type Epoch, nextHome } from '../../protocols/epoch.ts'
 import {
   FLEETS,
@@ -69,11 +69,11 @@ import { generation, recovery } from './recovery.ts'
 import { disks, tieTerms, wanted } from './vm-spec.ts'
 import { featureLevel } from './sleep.ts'
 import { networks } from './networks.ts'
-import { meshFleets } from './mesh-fleets.ts'
+import { meshFleets } from './fleets/mesh-fleets.ts'
 import { meshPins } from './mesh-pins.ts'
-import { projects } from './projects.ts'
-import { recoveryKey, successor } from './recovery-key.ts'
-import { rights } from './rights.ts'
+import { projects } from './access/projects.ts'
+import { recoveryKey, successor } from './access/recovery-key.ts'
+import { rights } from './access/rights.ts'
 import { dropped, spareFields, spares } from './spares.ts'
 
 export const addresses = list(text(256), 16)

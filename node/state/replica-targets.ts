@@ -6,12 +6,12 @@ import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Replication } from '../../protocols/points.ts'
 import { compare } from '../base/collections.ts'
 import { type MeshState, peersOfSite, siteNamed } from './mesh.ts'
-import { DEFAULT_RPO, isSynchronous } from '../vm/protection.ts'
+import { DEFAULT_RPO, isSynchronous } from '../vm/protection/protection.ts'
 import { isWitness, type SiteState } from './site.ts'
 import { fullName } from './peer-names.ts'
-import { hasRole } from './site-rights.ts'
-import type { Protection } from '../vm/spec-protection.ts'
-import type { IsNear } from '../vm/rule-kinds.ts'
+import { hasRole } from './access/site-rights.ts'
+import type { Protection } from '../vm/spec/spec-protection.ts'
+import type { IsNear } from '../vm/protection/rule-kinds.ts'
 
 /**
  * The location of a VM. `host` is absent for a site's rule, and for a VM that is not placed yet. `hosts` are the site's

@@ -8,8 +8,8 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { MeshArming } from '../../protocols/site-leases.ts'
 import { homeOf, type MeshState } from './mesh.ts'
 import { generationOf } from './recovery.ts'
-import { namesSigners } from './signers.ts'
-import { isLimited } from './site-rights.ts'
+import { namesSigners } from './access/signers.ts'
+import { isLimited } from './access/site-rights.ts'
 import type { SiteState, SiteVm } from './site.ts'
 
 export type Armed = MeshArming & { readonly vm: VmId; readonly holder: PeerId }

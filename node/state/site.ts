@@ -5,7 +5,7 @@
  */
 import { codec } from '../../protocols/codec.ts'
 import { recordVersion } from '../../protocols/record-version.ts'
-import { invitations } from './signers.ts'
+import { invitations } from './access/signers.ts'
 import { epoch, type Epoch } from '../../protocols/epoch.ts'
 import {
   CHANGED_SPECS,
@@ -72,8 +72,8 @@ import { pair } from '../../protocols/pairs.ts'
 import { siteLease } from '../../protocols/site-leases.ts'
 import { sleepRecord } from './sleep.ts'
 import { pool } from './networks.ts'
-import { projects } from './projects.ts'
-import { siteFleets } from './site-fleets.ts'
+import { projects } from './access/projects.ts'
+import { siteFleets } from './fleets/site-fleets.ts'
 import { volumeRecord } from './volume-record.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */

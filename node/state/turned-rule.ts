@@ -13,16 +13,16 @@
  */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { REPLICA_TARGETS_MAX } from '../../protocols/limits.ts'
-import { DEFAULT_RPO, isSynchronous, rpoMsOf } from '../vm/protection.ts'
-import { ruleInForce } from '../vm/rule-kinds.ts'
-import { siteRule } from '../vm/site-rule.ts'
-import { protection, type Protection } from '../vm/spec-protection.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { DEFAULT_RPO, isSynchronous, rpoMsOf } from '../vm/protection/protection.ts'
+import { ruleInForce } from '../vm/protection/rule-kinds.ts'
+import { siteRule } from '../vm/protection/site-rule.ts'
+import { protection, type Protection } from '../vm/spec/spec-protection.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import type { Anchor, FormerHome } from './former-homes.ts'
 import { type MeshState, peersOfSite } from './mesh.ts'
 import { fullName } from './peer-names.ts'
 import { nearTo, peersNamed, siteOfTarget } from './replica-targets.ts'
-import { isLimited } from './site-rights.ts'
+import { isLimited } from './access/site-rights.ts'
 import { isWitness, type SiteState } from './site.ts'
 
 /** The state of the mesh, and the id and the state of the VM's site. */

@@ -17,7 +17,7 @@ import {
 import { VM_RECORD } from '../../protocols/vm-record.ts'
 
 /**
- * The fields that the state machines read. The whole spec was checked where it was written (node/vm/spec.ts); these
+ * The fields that the state machines read. The whole spec was checked where it was written (node/vm/spec/spec.ts); these
  * fields are checked again, so that no log entry can make a state machine throw.
  */
 const specFields = record({
@@ -61,7 +61,7 @@ export const wanted = VM_RECORD.wanted
 
 export const disks = diskState
 
-/** A protection rule as JSON (node/vm/spec-protection.ts). No state machine parses it, so it may get new keys. */
+/** A protection rule as JSON (node/vm/spec/spec-protection.ts). No state machine parses it, so it may get new keys. */
 export const protectionText: Shape<string> = matching(/^\{.{0,4094}\}$/, 'a rule of protection')
 
 /** The fields of an `apart` or `together` rule (ties.ts). */

@@ -16,7 +16,7 @@
 import type { Failure } from '../../protocols/errors.ts'
 import { TRANSITIONS } from '../../protocols/features.ts'
 import { NAME_LENGTH_MAX, VOLUMES_MAX } from '../../protocols/limits.ts'
-import { projectOf } from './projects.ts'
+import { projectOf } from './access/projects.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import { agreedSpec } from './vm-spec.ts'
 import type { VolumeRecord } from './volume-record.ts'

@@ -9,11 +9,11 @@ import type { Context } from './context.ts'
 import { findTarget, meansPeer } from './lookup.ts'
 import { isOffered, isRelated } from './relations.ts'
 import { homeOf } from '../state/mesh.ts'
-import { siteRule } from '../vm/site-rule.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { siteRule } from '../vm/protection/site-rule.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 import { isMethod, OPERATIONS } from '../rpc/operations.ts'
 import { hasChecks } from '../rpc/roles.ts'
-import { ruleInForce } from '../vm/rule-kinds.ts'
+import { ruleInForce } from '../vm/protection/rule-kinds.ts'
 
 export type Asked = {
   /** The peer that sent the request, or that admitted the operator who did. */

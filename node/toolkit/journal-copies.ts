@@ -3,7 +3,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { JournalCopying } from '../base/events/journal-copying.ts'
 import { allAdmitted } from '../state/mesh-index.ts'
 import { peersOfSite } from '../state/mesh.ts'
-import { isLimited } from '../state/site-rights.ts'
+import { isLimited } from '../state/access/site-rights.ts'
 import { isResting } from '../state/sleep.ts'
 import type { Context } from './context.ts'
 

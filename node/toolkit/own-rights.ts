@@ -4,8 +4,8 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import type { Rights } from '../state/rights.ts'
-import { hasRole } from '../state/site-rights.ts'
+import type { Rights } from '../state/access/rights.ts'
+import { hasRole } from '../state/access/site-rights.ts'
 import type { Context } from './context.ts'
 
 type Own = Pick<Context, 'agreement' | 'config'>

@@ -5,11 +5,11 @@
  */
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import { OFFERS_MAX } from '../../protocols/limits.ts'
-import { fleetsOf } from '../state/mesh-fleets.ts'
+import { fleetsOf } from '../state/fleets/mesh-fleets.ts'
 import { mayKeepPin } from '../state/mesh-pins.ts'
 import { homeOf } from '../state/mesh.ts'
-import { isGivenUp } from '../state/signers.ts'
-import { hasRole, isLimited, isTrusted } from '../state/site-rights.ts'
+import { isGivenUp } from '../state/access/signers.ts'
+import { hasRole, isLimited, isTrusted } from '../state/access/site-rights.ts'
 import type { Context as OfPeer } from './context.ts'
 import { memory } from './feature.ts'
 

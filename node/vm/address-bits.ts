@@ -5,7 +5,7 @@
  * for hot-plugged memory. A guest with a PCI device of its host gets more (node/drivers/qemu/layouts/five.ts).
  */
 import { memoryMaxMiB } from './growth.ts'
-import type { VmSpec } from './spec.ts'
+import type { VmSpec } from './spec/spec.ts'
 import { MEMORY_SLOTS } from '../../protocols/limits.ts'
 
 /** The address space of 32-bit devices. Up to this much memory may be moved to higher addresses to leave it free. */

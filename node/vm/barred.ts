@@ -4,7 +4,7 @@
  * `barred` is in the grant on the host's disk, so it holds without a leader and after a power cut.
  */
 import type { Failure } from '../../protocols/errors.ts'
-import type { NewSpec } from './spec.ts'
+import type { NewSpec } from './spec/spec.ts'
 import { because, type Reason } from '../../protocols/causes.ts'
 
 export const whyBarred = ({ barred }: Pick<NewSpec, 'barred'>): Reason | undefined =>

@@ -19,7 +19,7 @@ import {
   type SlottedDisk,
   type SpecDisk,
 } from './disk-slots.ts'
-import type { VmSpec } from './spec.ts'
+import type { VmSpec } from './spec/spec.ts'
 import { isImageOf } from './runtimes.ts'
 import { attached, type VolumeFacts } from './volume-disks.ts'
 

@@ -19,7 +19,7 @@
 import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import { BLANK } from '../../storage/images/blank.ts'
-import type { VmSpec } from './spec.ts'
+import type { VmSpec } from './spec/spec.ts'
 import { CHANGES_SLOT, IMAGE_SLOT, isContainer, isImageOf } from './runtimes.ts'
 
 export const MIB = 1024 ** 2

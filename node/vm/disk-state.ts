@@ -2,7 +2,7 @@
 import { type DiskState, hasImages } from '../../protocols/disk-state.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import type { Grant } from '../../storage/records.ts'
-import type { VmSpec } from './spec.ts'
+import type { VmSpec } from './spec/spec.ts'
 import { diskIn, isGap, MIB } from './disk-slots.ts'
 import { because } from '../../protocols/causes.ts'
 

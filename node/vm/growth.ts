@@ -4,9 +4,9 @@
  * Invariant: the sockets are the same before and after growth, so the destination of a live move builds the same
  * machine.
  */
-import type { VmSpec } from './spec.ts'
+import type { VmSpec } from './spec/spec.ts'
 import { MEMORY_SLOTS } from '../../protocols/limits.ts'
-import { many } from '../../protocols/plural.ts'
+import { many } from '../../protocols/wording/plural.ts'
 
 type Spec = Pick<VmSpec, 'arch' | 'cpus' | 'machine' | 'memoryMiB' | 'pluggedCpus' | 'pluggedMiB' | 'runtime'>
 

@@ -2,8 +2,8 @@
  * Defines the defaults and the valid key combinations for virtual hardware other than x86-64 with virtio. This file
  * needs no zod, so that the CLI may load it.
  */
-import type { VmSpec } from './spec.ts'
-import type { BUSES, CARD_MODELS } from './spec-options.ts'
+import type { VmSpec } from './spec/spec.ts'
+import type { BUSES, CARD_MODELS } from './spec/spec-options.ts'
 import { renamesFolders } from './runtimes.ts'
 
 export type Arch = NonNullable<VmSpec['arch']>

@@ -1,7 +1,7 @@
 /** The values under `health` in a spec, their defaults and their bounds. The CLI checks its flags with them, so this file needs no zod. */
 import { serverOf } from './check-text.ts'
 import { type Forward, forwardsOf } from './forwards.ts'
-import { parseSpan } from './protection.ts'
+import { parseSpan } from './protection/protection.ts'
 
 type Setting = { readonly summary: string } & (
   | { readonly otherwise: string; readonly longest: string }

@@ -1,5 +1,5 @@
 /** Describes a VM that has started early, and whose disks are still being downloaded. */
-import { humanBytes, span } from '../../protocols/amounts.ts'
+import { humanBytes, span } from '../../protocols/wording/amounts.ts'
 import type { IncompleteMark } from './mark-types.ts'
 
 /** Returns the share that has arrived. It is rounded down, so that an incomplete VM never shows 100%. */

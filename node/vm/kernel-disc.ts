@@ -3,7 +3,7 @@
  * carries disks carries the kernel too: moves, copies, recovery points and backups. Pure.
  */
 import { isSmallVm } from './runtimes.ts'
-import type { NewSpec } from './spec.ts'
+import type { NewSpec } from './spec/spec.ts'
 
 type Disk = NewSpec['disks'][number]
 

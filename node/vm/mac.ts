@@ -1,7 +1,7 @@
 /** Derives the MAC address of a NIC whose spec names none. */
 import { createHash } from 'node:crypto'
 import type { VmId } from '../../protocols/ids.ts'
-import type { VmSpec } from './spec.ts'
+import type { VmSpec } from './spec/spec.ts'
 
 type Nics = VmSpec['nics']
 

@@ -10,7 +10,7 @@
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { diskIn, type SlottedDisk, slotted } from './disk-slots.ts'
 import { IMAGE_SLOT, isContainer, sharesKernel } from './runtimes.ts'
-import type { NewSpec } from './spec.ts'
+import type { NewSpec } from './spec/spec.ts'
 import type { VolumeFacts } from './volume-disks.ts'
 import type { ContainerImage } from '../../storage/images/container-settings.ts'
 

@@ -1,5 +1,5 @@
-/** Writes a NIC as the value of `--nic`. node/cli/commands/nic-flag.ts parses that value. */
-import type { VmSpec } from './spec.ts'
+/** Writes a NIC as the value of `--nic`. node/cli/commands/vms/nic-flag.ts parses that value. */
+import type { VmSpec } from './spec/spec.ts'
 
 export function nicText(nic: VmSpec['nics'][number]): string {
   const kinds = { user: 'user', bridge: `bridge=${nic.bridge}`, network: `network=${nic.network}` }

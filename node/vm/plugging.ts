@@ -1,9 +1,9 @@
 /** Decides which changes of a spec can be hot-plugged into a running guest. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { DiskState } from '../../protocols/disk-state.ts'
-import { areSameCards, changedKeys } from './changed-spec.ts'
+import { areSameCards, changedKeys } from './spec/changed-spec.ts'
 import { changesFor, type DiskChange, diskIn, slotted } from './disk-slots.ts'
-import type { VmSpec } from './spec.ts'
+import type { VmSpec } from './spec/spec.ts'
 import { bootCpus, whyNoGrowth } from './growth.ts'
 import { busOf, modelOf } from './hardware.ts'
 import { isContainer } from './runtimes.ts'

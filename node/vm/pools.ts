@@ -3,7 +3,7 @@
  * (node/drivers/common/pools.ts).
  */
 import { DEFAULT_POOL } from '../../protocols/pools.ts'
-import { specOf } from './stored-spec.ts'
+import { specOf } from './spec/stored-spec.ts'
 
 /** Returns the name of a VM's pool, or undefined if its disks are in the data folder. */
 export function poolIn(stored: { readonly spec: string } | undefined): string | undefined {

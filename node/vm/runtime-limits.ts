@@ -3,8 +3,8 @@
  * guests refuse each.
  */
 import { isOfProgram, type Run, sharesKernel } from './runtimes.ts'
-import type { VmSpec } from './spec.ts'
-import { foldersOf } from './container-folders.ts'
+import type { VmSpec } from './spec/spec.ts'
+import { foldersOf } from './containers/container-folders.ts'
 
 /**
  * The reason why an operation is refused for a container on the host's kernel (`process`), the workload of a driver

@@ -1,5 +1,5 @@
 /** The order in which VMs of one site start. */
-import { specOf } from './stored-spec.ts'
+import { specOf } from './spec/stored-spec.ts'
 
 /** Sorts VMs so that each comes after the VMs that it depends on. */
 export function inStartOrder<V extends { readonly name: string; readonly spec: string }>(

@@ -1,7 +1,7 @@
 /** The SMBIOS UUID of a guest. Pure. */
 import { createHash } from 'node:crypto'
 import type { VmId } from '../../protocols/ids.ts'
-import type { VmSpec } from './spec.ts'
+import type { VmSpec } from './spec/spec.ts'
 
 /** Returns a UUID of version 8 (RFC 9562). It is derived from the VM's id, so that it survives moves. */
 export function uuidOf(vm: VmId): string {

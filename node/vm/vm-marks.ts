@@ -5,10 +5,10 @@
  * row here. The compiler checks that the three agree.
  */
 import type { SentMarks } from '../../protocols/telemetry/messages.ts'
-import { copyFaultOf, describeCopy } from './copy-advice.ts'
+import { copyFaultOf, describeCopy } from './protection/copy-advice.ts'
 import { describeIncomplete, progressStep } from './incomplete.ts'
 import type { Mark, MarkName, VmMarks } from './mark-types.ts'
-import { describeSiteFailover } from './site-failover.ts'
+import { describeSiteFailover } from './protection/site-failover.ts'
 
 export type { ConfirmedCopy, CopyMark, IncompleteMark, SiteFailoverMark, VmMarks } from './mark-types.ts'
 

@@ -2,8 +2,8 @@
 import type { DiskImage } from '../../protocols/disk-state.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { MIB, slotted, type SlottedDisk, type SpecDisk } from './disk-slots.ts'
-import { digestOf } from './spec-digest.ts'
-import type { VmSpec } from './spec.ts'
+import { digestOf } from './spec/spec-digest.ts'
+import type { VmSpec } from './spec/spec.ts'
 
 /**
  * The default size of a volume. It is small because placement counts the whole size, and a volume can grow but not

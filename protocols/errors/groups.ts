@@ -1,7 +1,7 @@
 /** The errors of Raft groups, and of the changes that are proposed to them. */
-import { span } from '../amounts.ts'
-import type { Words } from '../phrases.ts'
-import { many } from '../plural.ts'
+import { span } from '../wording/amounts.ts'
+import type { Words } from '../wording/phrases.ts'
+import { many } from '../wording/plural.ts'
 import { row } from './row.ts'
 
 export const GROUP_ERRORS = {

@@ -1,6 +1,6 @@
 /** The errors of images: their chunks, their copies, and the sources from which they are imported. */
-import { humanBytes, span } from '../amounts.ts'
-import { many } from '../plural.ts'
+import { humanBytes, span } from '../wording/amounts.ts'
+import { many } from '../wording/plural.ts'
 import { row } from './row.ts'
 
 export const IMAGE_ERRORS = {

@@ -1,5 +1,5 @@
 /** The errors of this machine: its data folder, its disks and programs, and the peer's process. */
-import { shellLine } from '../shell-quoting.ts'
+import { shellLine } from '../wording/shell-quoting.ts'
 import { row } from './row.ts'
 
 /**

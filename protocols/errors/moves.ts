@@ -1,6 +1,6 @@
 /** The errors of moves, and of the checks that follow a move. */
 import type { Cause } from '../causes.ts'
-import type { Words } from '../phrases.ts'
+import type { Words } from '../wording/phrases.ts'
 import { row } from './row.ts'
 
 export const MOVE_ERRORS = {

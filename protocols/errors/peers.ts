@@ -1,5 +1,5 @@
 /** The errors of messages and requests between peers. */
-import { span } from '../amounts.ts'
+import { span } from '../wording/amounts.ts'
 import type { Cause } from '../causes.ts'
 import { row } from './row.ts'
 

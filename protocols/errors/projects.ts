@@ -1,5 +1,5 @@
 /** The errors of projects, and of the rights of operators and sites. */
-import { humanBytes } from '../amounts.ts'
+import { humanBytes } from '../wording/amounts.ts'
 import { row } from './row.ts'
 
 export const PROJECT_ERRORS = {

@@ -1,5 +1,5 @@
 /** The row that declares an error: its fields, its exit status, its sentence, and what to type next. */
-import type { Spelled } from '../phrases.ts'
+import type { Spelled } from '../wording/phrases.ts'
 
 export type Row<Fields> = {
   /** Whether the same request may succeed later without anyone changing anything. */

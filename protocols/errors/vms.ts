@@ -1,7 +1,7 @@
 /** The errors of VMs, and of the commands that wait for a VM's site or host. */
-import { humanBytes, span } from '../amounts.ts'
+import { humanBytes, span } from '../wording/amounts.ts'
 import type { Cause } from '../causes.ts'
-import type { Words } from '../phrases.ts'
+import type { Words } from '../wording/phrases.ts'
 import { row } from './row.ts'
 
 export const VM_ERRORS = {

@@ -15,7 +15,7 @@ import {
 import type { Token } from '../join/token.ts'
 import { DIAL_MS_MAX } from '../limits.ts'
 import { failed, ok, type Outcome } from '../outcome.ts'
-import { SMALL_PACKETS_ADVICE } from '../small-packets-advice.ts'
+import { SMALL_PACKETS_ADVICE } from '../wording/small-packets-advice.ts'
 import { isWebAddress, originOf, WEB_PATHS } from '../web-addresses.ts'
 import { SILENT } from '../web/web-socket.ts'
 import { NEXT_MS } from './address-race.ts'

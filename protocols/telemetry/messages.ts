@@ -279,7 +279,7 @@ const vmMarks = {
   runsWith: optional(record({ cpus: integer(0, 65_536), memoryMiB: counter })),
   /** The time of the VM's newest recovery point that another peer holds, in ISO 8601 by the clock of the VM's host. */
   safeAt: optional(text(32)),
-  /** The VM's newest replica at each holder, and its newest scheduled backup in each repository (node/vm/loss.ts). */
+  /** The VM's newest replica at each holder, and its newest scheduled backup in each repository (node/vm/protection/loss.ts). */
   copies: optional(
     looseList(
       record({

@@ -3,7 +3,7 @@
  * of a disk merge that it has reached. It also lists what a batch of runs has missed.
  */
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
-import { storedSpec } from '../../node/vm/spec.ts'
+import { storedSpec } from '../../node/vm/spec/spec.ts'
 import { MERGE_MOMENTS } from '../merge-moments.ts'
 import type { Exchange } from '../terminals.ts'
 import type { Guest } from './shops.ts'

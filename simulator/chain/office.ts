@@ -4,7 +4,7 @@
  */
 import type { Succession } from '../../node/cluster/data-folder/successor/first-logs.ts'
 import type { SimHost } from '../host.ts'
-import { recoverOn } from '../strangers.ts'
+import { recoverOn } from '../network/strangers.ts'
 import type { Chain } from './chain.ts'
 import { OFFICE } from './shops.ts'
 import { KEY_FILE } from './upgrades.ts'

@@ -3,10 +3,10 @@
  * their sites.
  */
 import type { SiteState, SiteVm } from '../../node/state/site.ts'
-import { fleetOfVm } from '../../node/state/site-fleets.ts'
+import { fleetOfVm } from '../../node/state/fleets/site-fleets.ts'
 import { CPU_LEVELS } from '../../node/vm/cpu-levels.ts'
-import type { VmSpec } from '../../node/vm/spec.ts'
-import { specOf } from '../../node/vm/stored-spec.ts'
+import type { VmSpec } from '../../node/vm/spec/spec.ts'
+import { specOf } from '../../node/vm/spec/stored-spec.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import { Cluster } from '../cluster.ts'
 import { simGuestImage } from '../guest.ts'

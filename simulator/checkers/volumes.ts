@@ -1,6 +1,6 @@
 /** Lets a test write stamps to the volumes of simulated guests, and read them again. */
 import { slotted } from '../../node/vm/disk-slots.ts'
-import { specOf } from '../../node/vm/stored-spec.ts'
+import { specOf } from '../../node/vm/spec/stored-spec.ts'
 import type { Cluster } from '../cluster.ts'
 import { contentAt, type Disk } from '../disks.ts'
 import { COUNTER_CHUNK } from '../guest.ts'

@@ -2,7 +2,7 @@
  * Formats the output of `godwit sim check`: a short summary of a planned network, so that a person sees whether the
  * file was understood.
  */
-import { humanBytes } from '../../protocols/amounts.ts'
+import { humanBytes } from '../../protocols/wording/amounts.ts'
 import { counted, several } from './faults.ts'
 import type { MeshPlan, PlannedEvent, PlannedSite, SharedLine } from './mesh-plan.ts'
 import type { ReadPlan } from './read-plan.ts'

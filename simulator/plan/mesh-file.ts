@@ -3,7 +3,7 @@
  * here: `description` is what a key means, `as` how its value is written, and `otherwise` its default.
  */
 import { z } from 'zod'
-import { DEFAULT_RPO } from '../../node/vm/protection.ts'
+import { DEFAULT_RPO } from '../../node/vm/protection/protection.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { TEXT_LENGTH_MAX } from '../../node/base/typed-table.ts'
 import {

@@ -1,6 +1,6 @@
 /** How the plan of a simulation protects its VMs: their protection rules, and the witnesses of sites. */
 import { REPLICA_TARGETS_MAX } from '../../protocols/limits.ts'
-import { RPO_MS_MIN } from '../../node/vm/protection.ts'
+import { RPO_MS_MIN } from '../../node/vm/protection/protection.ts'
 import { type Path, several, type Telling } from './faults.ts'
 import type { MeshFile } from './mesh-file.ts'
 import type { PlannedSite, PlannedVm } from './mesh-plan.ts'

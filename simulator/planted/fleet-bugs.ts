@@ -56,6 +56,6 @@ export const FLEET_BUGS: readonly Bug[] = [
     what: 'a broken revision reaches the second wave',
     by: 'fleets',
     rule: 'first wave',
-    edits: { 'node/state/fleet-judge.ts': [[`failed: 'failed',`, `failed: 'passed',`]] },
+    edits: { 'node/state/fleets/fleet-judge.ts': [[`failed: 'failed',`, `failed: 'passed',`]] },
   },
 ]

@@ -1,6 +1,6 @@
 /** Phrases the result of a study in sentences, and has the wording that the HTML report and the terminal report share. */
 import { many } from '../../node/base/phrases.ts'
-import { shellLine } from '../../protocols/shell-quoting.ts'
+import { shellLine } from '../../protocols/wording/shell-quoting.ts'
 import { type Measure, medianOf, type StudyResult, worstOf } from '../study/result.ts'
 import { upper } from './curves.ts'
 import { figure, type Scale, scaleOf, withUnit } from './figures.ts'

@@ -4,8 +4,8 @@
  *   the first revision is stable ─▶ revisions and faults ─▶ a last good revision, which every shop must reach ─▶ one shop is pruned
  */
 import type { Revision } from '../../node/features/fleets/rules/revision.ts'
-import { projectNamed } from '../../node/state/projects.ts'
-import { stableOf } from '../../node/state/mesh-fleets.ts'
+import { projectNamed } from '../../node/state/access/projects.ts'
+import { stableOf } from '../../node/state/fleets/mesh-fleets.ts'
 import { DataDisks } from '../checkers/data-disks.ts'
 import { FleetSite } from '../checkers/fleet-site.ts'
 import { Guests } from '../checkers/guests.ts'

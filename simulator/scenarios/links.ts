@@ -5,7 +5,7 @@
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import { ok } from '../../protocols/outcome.ts'
-import { SimNetwork, type SimPeer } from '../network.ts'
+import { SimNetwork, type SimPeer } from '../network/network.ts'
 import { type Scenario, Violation } from '../scenario.ts'
 import type { World } from '../world.ts'
 

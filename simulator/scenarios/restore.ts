@@ -9,7 +9,7 @@ import { Guests } from '../checkers/guests.ts'
 import { Cluster } from '../cluster.ts'
 import { baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
-import type { SimPeer } from '../network.ts'
+import type { SimPeer } from '../network/network.ts'
 import { Operators } from '../operators.ts'
 import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
 

@@ -8,7 +8,7 @@ import type { Timing } from '../../protocols/raft/envelope.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import { DEFAULT_TIMING, newMeasuring, step } from '../../protocols/raft/timing.ts'
 import type { Cluster, GroupName } from '../cluster.ts'
-import type { Links, Port } from '../links.ts'
+import type { Links, Port } from '../network/links.ts'
 
 /** The number of round trips that are sampled on each link before each evaluation of the timing. */
 const SAMPLES = 512

@@ -4,7 +4,7 @@
  * them.
  */
 import type { FailoverPlan } from '../../node/rpc/operations/failover.ts'
-import { captureMsOf, DEFAULT_RPO } from '../../node/vm/protection.ts'
+import { captureMsOf, DEFAULT_RPO } from '../../node/vm/protection/protection.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import type { SimHost } from '../host.ts'

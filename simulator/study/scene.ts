@@ -3,7 +3,7 @@
  * and losses, and its VMs. `form` brings it to the state in which operators leave a mesh: the peers, which have joined
  * before, are up, the VMs run, the voters are chosen, and their timeouts fit the links.
  */
-import type { Protection } from '../../node/vm/spec-protection.ts'
+import type { Protection } from '../../node/vm/spec/spec-protection.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { Guests } from '../checkers/guests.ts'
 import { Cluster, type GroupName } from '../cluster.ts'

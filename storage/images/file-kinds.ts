@@ -4,7 +4,7 @@
  * file, external data, extents of a VMDK), because it would read them. This file is pure.
  */
 import { IMAGE_BYTES_MAX } from '../../protocols/limits.ts'
-import { shellLine } from '../../protocols/shell-quoting.ts'
+import { shellLine } from '../../protocols/wording/shell-quoting.ts'
 import type { ImageFormat } from './image-reader.ts'
 
 /** The number of bytes at the start of a file that `inspect` needs. A VMDK's embedded descriptor ends within them. */

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { StatusView } from '../../node/rpc/views.ts'
 import { Cluster } from '../../simulator/cluster.ts'
-import { LINKS } from '../../simulator/links.ts'
+import { LINKS } from '../../simulator/network/links.ts'
 import { World } from '../../simulator/world.ts'
 import { Mesh, until } from '../e2e/support.ts'
 import { openLab } from '../lab/lab.ts'

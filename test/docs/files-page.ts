@@ -2,7 +2,7 @@
 import { KIND_NAMES, type KindName } from '../../node/cli/files/kinds.ts'
 import { keysOf } from '../../node/cli/files/schema.ts'
 import { policyKeys } from '../../node/placement/policy/schema.ts'
-import { storedSpec } from '../../node/vm/spec.ts'
+import { storedSpec } from '../../node/vm/spec/spec.ts'
 import { rowsOf, type Schema } from './spec-page.ts'
 
 /** Keys that another page has. */

@@ -1,5 +1,5 @@
 /** Prints docs/reference/limits.md: the bounds of protocols/limits.ts that a user can run into, in readable units. */
-import { humanBytes } from '../../protocols/amounts.ts'
+import { humanBytes } from '../../protocols/wording/amounts.ts'
 import * as limits from '../../protocols/limits.ts'
 
 type Row = readonly [what: string, value: string]

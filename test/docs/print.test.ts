@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import test from 'ava'
 import { readConfigFile } from '../../node/base/config/config.ts'
 import { CONVERSATIONS } from '../../protocols/catalogue.ts'
-import { parseSpec } from '../../node/vm/spec-text.ts'
+import { parseSpec } from '../../node/vm/spec/spec-text.ts'
 import { CONFIG_EXAMPLE, PAGES } from './pages.ts'
 import { SPEC_EXAMPLE } from './spec-page.ts'
 

@@ -1,6 +1,6 @@
 /** The page of problems: what a peer tells its operators to look at. */
 import { problemsOf } from '../../node/features/monitoring/problems/problems.ts'
-import { shellLine } from '../../protocols/shell-quoting.ts'
+import { shellLine } from '../../protocols/wording/shell-quoting.ts'
 import { EXAMPLES } from '../node/features/monitoring/examples.ts'
 import { inline } from './table-cell.ts'
 

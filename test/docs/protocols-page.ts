@@ -1,5 +1,5 @@
 /** Prints docs/internals/protocols.md from the catalogue of conversations and the table of features. */
-import { humanBytes } from '../../protocols/amounts.ts'
+import { humanBytes } from '../../protocols/wording/amounts.ts'
 import { type Conversation, CONVERSATIONS } from '../../protocols/catalogue.ts'
 import { BASELINE_LEVEL, FEATURES } from '../../protocols/features.ts'
 import { BAD_FRAMES_PER_MINUTE_MAX, BASELINE_SILENCE_MS, PROPOSE_MS } from '../../protocols/limits.ts'

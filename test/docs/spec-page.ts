@@ -1,5 +1,5 @@
 /** docs/reference/vm-spec.md from the schema of VM specs. */
-import { vmSpec } from '../../node/vm/spec-checks.ts'
+import { vmSpec } from '../../node/vm/spec/spec-checks.ts'
 import { inline } from './table-cell.ts'
 
 /** What of JSON Schema our schemas are made of. */
@@ -46,7 +46,7 @@ failover: manual
 export function specPage(): string {
   const schema = vmSpec.toJSONSchema() as Schema
   const rows = rowsOf(schema, '')
-  return `<!-- Printed from node/vm/spec.ts by \`npm run docs\`. Change it there. -->
+  return `<!-- Printed from node/vm/spec/spec.ts by \`npm run docs\`. Change it there. -->
 
 # VM spec, version 1
 

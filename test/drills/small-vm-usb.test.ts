@@ -9,7 +9,7 @@ import { passedFor } from '../../node/drivers/qemu/devices/guest-side.ts'
 import { cpioOf } from '../../node/drivers/qemu/small-vm/cpio.ts'
 import { debianKernel } from '../../node/drivers/qemu/small-vm/debian-kernel.ts'
 import { guestFiles } from '../../node/drivers/qemu/small-vm/guest-files.ts'
-import { vmSpec } from '../../node/vm/spec-checks.ts'
+import { vmSpec } from '../../node/vm/spec/spec-checks.ts'
 import { busyboxRoot } from '../lab/container-images.ts'
 
 const TEST_MS = 900_000

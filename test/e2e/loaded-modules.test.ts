@@ -15,13 +15,13 @@ const VM_LIST: Uses = {
   commander: 'parses the command line',
   '@exodus/bytes': 'decodes the files that commands take, and the configuration',
   'node/{main.ts,base,base/config,endpoints/control}': 'finds the peer, and asks it',
-  'node/cli{,/columns,/commands,/completion,/input,/output,/waits}': 'the table of all commands',
-  'node/{vm,base/events/plain-text.ts,rpc/budget-text.ts,drivers/network/rule-text.ts}':
+  'node/cli{,/columns,/commands,/commands/*,/completion,/input,/output,/waits}': 'the table of all commands',
+  'node/{vm,vm/!(imports),base/events/plain-text.ts,rpc/budget-text.ts,drivers/network/rule-text.ts}':
     'flags of a spec, and the texts of columns',
   'node/cli/credentials/key-file.ts': 'the rows of backup',
   'node/rpc/exact-names.ts': 'the rows of commands that destroy something',
   'node/features/older-peers/{command-requests,received}.ts': 'the peer may run an older release',
-  'protocols{,/errors}': 'errors and bounds',
+  'protocols{,/errors,/wording}': 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
   'protocols/web/address-attempts.ts': 'any command may connect to a name over a slow link',
   'storage/{pipe-path,zeros,images/image-reader,files/{import/{byte-stream,pipe-frames},system/{durable,full-writes,holes,inodes}}}.ts':

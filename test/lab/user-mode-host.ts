@@ -9,7 +9,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { textOf } from '../../node/base/files.ts'
-import { shellQuoted } from '../../protocols/shell-quoting.ts'
+import { shellQuoted } from '../../protocols/wording/shell-quoting.ts'
 import { runToEnd } from '../../storage/files/workers/subprocess.ts'
 import { qemu10 } from '../guest/qemu-10.ts'
 import { hostSystem } from '../guest/server-image.ts'

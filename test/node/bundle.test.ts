@@ -16,8 +16,8 @@ const COPIED = [
   'node/packaging/pages.ts',
   'node/endpoints/status',
   'node/base/phrases.ts',
-  'protocols/amounts.ts',
-  'protocols/shell-quoting.ts',
+  'protocols/wording/amounts.ts',
+  'protocols/wording/shell-quoting.ts',
   'node/packaging/console.ts',
 ]
 const COMMON_JS = 'yaml'

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { checkQuestion } from '../../node/rpc/request-permissions.ts'
 import { tokenOf } from '../../node/endpoints/status/bearer.ts'
-import { parseSpec } from '../../node/vm/spec-text.ts'
+import { parseSpec } from '../../node/vm/spec/spec-text.ts'
 import { decodeAnswer, parseJson } from '../../protocols/ask/answers.ts'
 import { answer } from '../../protocols/ask/messages.ts'
 import { describeFailure } from '../../protocols/errors.ts'

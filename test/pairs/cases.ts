@@ -2,7 +2,7 @@
  * A covering array of the tables: few VMs with several traits each, so that each trait meets each action, each place and each other
  * trait, and each action each place. Greedy, and the same in every run.
  */
-import { vmSpec } from '../../node/vm/spec-checks.ts'
+import { vmSpec } from '../../node/vm/spec/spec-checks.ts'
 import { ACTIONS, PLACES, type Trait, TRAITS } from './tables.ts'
 
 /** Names of rows. */

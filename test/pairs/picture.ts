@@ -3,9 +3,9 @@
  * here, so a new field is compared without a change to this file.
  */
 import type { VmView } from '../../node/rpc/views.ts'
-import { changedKeys } from '../../node/vm/changed-spec.ts'
-import type { VmSpec } from '../../node/vm/spec.ts'
-import { withoutUserData } from '../../node/vm/withheld-user-data.ts'
+import { changedKeys } from '../../node/vm/spec/changed-spec.ts'
+import type { VmSpec } from '../../node/vm/spec/spec.ts'
+import { withoutUserData } from '../../node/vm/user-data/withheld-user-data.ts'
 import type { Stage, Truth } from './stage.ts'
 import { withoutDiskHistory } from '../../node/vm/disk-slots.ts'
 

@@ -1,6 +1,6 @@
 /** Port: the mesh on which the pairs are played. simulated.ts and real.ts implement it. */
 import type { Method } from '../../node/rpc/operations.ts'
-import { storedSpec, type VmSpec } from '../../node/vm/spec.ts'
+import { storedSpec, type VmSpec } from '../../node/vm/spec/spec.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 
 /** VMs are created in the first site. With three voters it keeps its quorum while one host is down. */

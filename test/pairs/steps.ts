@@ -1,7 +1,7 @@
 /** What the rows of the tables are made of: one thing that is done to a VM, and what the VM must be afterwards. */
 import { isDeepStrictEqual } from 'node:util'
 import type { JobView, VmView } from '../../node/rpc/views.ts'
-import type { VmSpec } from '../../node/vm/spec.ts'
+import type { VmSpec } from '../../node/vm/spec/spec.ts'
 import { hardwareOf, type Picture } from './picture.ts'
 import { HOME, type Order, peersOf, type Ran, siteOf, type Stage } from './stage.ts'
 import {

@@ -1,5 +1,5 @@
 import test from 'ava'
-import { humanBytes, span } from '../../protocols/amounts.ts'
+import { humanBytes, span } from '../../protocols/wording/amounts.ts'
 
 test('a size has the largest unit that fits, and a decimal below 100', (t) => {
   const sizes = [0, 511.6, 1_024, 1.54 * 1024 ** 3, 240.4 * 1024 ** 3, 2_048 * 1024 ** 5]

@@ -198,7 +198,7 @@ const epoch = [0, 9, 0, 9] as [number, number, number, number]
 const victim = aa1 ?? ''
 /**
  * Commands that bb-1 may not propose: they name another peer, or a VM with its home in another site. These cover every rule of
- * node/state/proposers.ts, so a new command needs a line only if its row has a rule of its own.
+ * node/state/access/proposers.ts, so a new command needs a line only if its row has a rule of its own.
  */
 const MESH_LIES: {
   readonly [K in MeshCommand['kind']]?: readonly [Omit<MeshCommand & { kind: K }, 'kind'>, lie: boolean]

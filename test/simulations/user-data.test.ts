@@ -1,7 +1,7 @@
 /** User data of a VM: its guest boots with it, it moves with the VM, and no other host can read it. */
 import test from 'ava'
-import { specOf } from '../../node/vm/stored-spec.ts'
-import { WITHHELD } from '../../node/vm/withheld-user-data.ts'
+import { specOf } from '../../node/vm/spec/stored-spec.ts'
+import { WITHHELD } from '../../node/vm/user-data/withheld-user-data.ts'
 import { specNamed } from '../../simulator/operators.ts'
 import { Mesh } from '../node/mesh.ts'
 

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import test from 'ava'
-import { seal, unseal } from '../../node/vm/envelope.ts'
+import { seal, unseal } from '../../node/vm/user-data/envelope.ts'
 import { sealingKeyOf } from '../../protocols/libp2p/sealing-keys.ts'
 import { realKeys } from '../../simulator/peer-keys.ts'
 

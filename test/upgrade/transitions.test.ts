@@ -1,7 +1,7 @@
 /** The snapshots, backups and VMs of the third release are restored and moved after the upgrade. Real processes. `npm run test:upgrade`. */
 import { join } from 'node:path'
 import type { GroupView, VmView } from '../../node/rpc/views.ts'
-import type { VmSpec } from '../../node/vm/spec.ts'
+import type { VmSpec } from '../../node/vm/spec/spec.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import { counted, importGuest, newest, printed } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'

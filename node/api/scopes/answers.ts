@@ -1,6 +1,6 @@
 /** Removes from answers what is outside the operator's project or site. */
 import type { Answer } from '../../rpc/operations.ts'
-import { covers } from '../../state/rights.ts'
+import { covers } from '../../state/access/rights.ts'
 import { hasProject, hasSite, type Request } from './request.ts'
 import { vmsOf } from './vm-checks.ts'
 

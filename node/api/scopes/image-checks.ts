@@ -2,9 +2,9 @@
 import { attempt, type Routine } from '../../base/routine.ts'
 import { imagesNamed } from '../../features/images/catalog.ts'
 import type { Params } from '../../rpc/operations.ts'
-import { isLimited } from '../../state/site-rights.ts'
+import { isLimited } from '../../state/access/site-rights.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import type { NewSpec } from '../../vm/spec.ts'
+import type { NewSpec } from '../../vm/spec/spec.ts'
 import { allProjects, type Check, demandProject, deny, thisSite, type Request } from './request.ts'
 
 type Named = { name: string }

@@ -6,8 +6,8 @@ import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { type MeshState, siteNamed } from '../../state/mesh.ts'
-import type { Rights } from '../../state/rights.ts'
-import { hasRole, isOnNetwork, isTrusted } from '../../state/site-rights.ts'
+import type { Rights } from '../../state/access/rights.ts'
+import { hasRole, isOnNetwork, isTrusted } from '../../state/access/site-rights.ts'
 import { guardedSite } from '../signers/mesh-commands.ts'
 
 /**

@@ -3,8 +3,8 @@ import { refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { RequestName } from '../../rpc/operations.ts'
-import { DEFAULT_PROJECT } from '../../state/projects.ts'
-import { covers, describeRights, describeScope, type Rights, type Scope } from '../../state/rights.ts'
+import { DEFAULT_PROJECT } from '../../state/access/projects.ts'
+import { covers, describeRights, describeScope, type Rights, type Scope } from '../../state/access/rights.ts'
 import type { Context } from '../../features/context.ts'
 
 export type Request<P = unknown> = {

@@ -11,16 +11,16 @@ import type { Choice } from '../../rpc/operations/points.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
 import { homeOf } from '../../state/mesh.ts'
 import { networkNamed } from '../../state/networks.ts'
-import { projectOf } from '../../state/projects.ts'
-import { covers } from '../../state/rights.ts'
+import { projectOf } from '../../state/access/projects.ts'
+import { covers } from '../../state/access/rights.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { find, findTarget } from '../../toolkit/lookup.ts'
-import { changeSpec } from '../../vm/changed-spec.ts'
-import { copiedSpec } from '../../vm/copied-spec.ts'
-import { specChangesFor } from '../../vm/rule-changes.ts'
+import { changeSpec } from '../../vm/spec/changed-spec.ts'
+import { copiedSpec } from '../../vm/spec/copied-spec.ts'
+import { specChangesFor } from '../../vm/protection/rule-changes.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
-import type { NewSpec } from '../../vm/spec.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import type { NewSpec } from '../../vm/spec/spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import {
   type Check,
   demand,
@@ -33,7 +33,7 @@ import {
   without,
 } from './request.ts'
 import { ofSpec } from './image-checks.ts'
-import { ruleInForce } from '../../vm/rule-kinds.ts'
+import { ruleInForce } from '../../vm/protection/rule-kinds.ts'
 
 type Named = { name: string }
 

@@ -16,7 +16,7 @@ const UNITS = ['b', 'k', 'm', 'g', 't']
 
 /**
  * Parses a size into bytes, or returns undefined if it has no unit. G and GB mean GiB, as in VM specs
- * (node/vm/spec-size.ts).
+ * (node/vm/spec/spec-size.ts).
  */
 export function parseBytes(text: string): number | undefined {
   const [, number, unit = ''] = /^(\d{1,12}(?:\.\d{1,3})?) ?(b|[kmgt](?:i?b)?)$/i.exec(text.trim()) ?? []

@@ -4,7 +4,7 @@
  * happened, `debug` is for finding out why.
  */
 import type { Level } from '../log.ts'
-import { many } from '../../../protocols/plural.ts'
+import { many } from '../../../protocols/wording/plural.ts'
 import { describeLacks } from '../../../protocols/pools.ts'
 
 type Values = Readonly<Record<string, string | number>>

@@ -3,7 +3,7 @@
  * it, and gives the VM what a cloud image needs to be of use.
  */
 import { randomInt } from 'node:crypto'
-import { shellLine } from '../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../protocols/wording/shell-quoting.ts'
 import { clean } from '../../base/text.ts'
 import { CATALOG_NAME } from '../commands/arguments.ts'
 import { runImport } from '../commands/job.ts'
@@ -12,8 +12,8 @@ import type { Session } from '../session.ts'
 import { exitOf } from '../waits/job.ts'
 import { ANSWER_MS } from '../waits/wait.ts'
 import type { CloudImage } from '../../rpc/views.ts'
-import { defaultUserData } from '../../vm/cloud-defaults.ts'
-import { typedKeys, withKeys } from '../commands/ssh-key-flag.ts'
+import { defaultUserData } from '../../vm/user-data/cloud-defaults.ts'
+import { typedKeys, withKeys } from '../commands/vms/ssh-key-flag.ts'
 import { ownKeys } from '../guest/own-key.ts'
 
 type Disk = { readonly image?: string; readonly size?: string | undefined }

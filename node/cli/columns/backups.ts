@@ -1,7 +1,7 @@
 /** Columns of backups, and of the rules that make them. */
 import type { BackupView } from '../../rpc/operations/backups.ts'
-import { DEFAULT_BACKUP_KEEP } from '../../vm/protection.ts'
-import type { BackupRule } from '../../vm/spec-protection.ts'
+import { DEFAULT_BACKUP_KEEP } from '../../vm/protection/protection.ts'
+import type { BackupRule } from '../../vm/spec/spec-protection.ts'
 import { localTime } from '../input/times.ts'
 import { bytes, shownAs, view, type Views, yesNo } from './column.ts'
 

@@ -1,5 +1,5 @@
 /** The form of a column, a function for each type of value, and columns that several kinds of answers have. */
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import { humanAge, humanShare, humanTime } from '../output/human.ts'
 import { localTime } from '../input/times.ts'
 

@@ -1,5 +1,5 @@
 /** Columns of `status` and of the `raft` commands. */
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import { printGeneration } from '../../../protocols/epoch.ts'
 import type { Succession } from '../../cluster/data-folder/successor/first-logs.ts'
 import type { RecoveryKeyView } from '../../rpc/operations/recovery-key.ts'

@@ -1,5 +1,5 @@
 /** Columns of the `image` commands. */
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import type {
   CopiesView,
   ImageView,

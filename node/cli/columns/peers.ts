@@ -1,5 +1,5 @@
 /** Columns of the `peer`, `site` and `token` commands, and of `doctor`. */
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import type { Verdict } from '../../drivers/program/check.ts'
 import type { DeliveryView } from '../../features/monitoring/test-alert.ts'
 import type { Replacement } from '../../cluster/data-folder/replace.ts'

@@ -1,5 +1,5 @@
 /** Columns of the `project` commands and of `usage`. */
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import type { ProjectDetail, ProjectView, UsageView } from '../../rpc/operations/projects.ts'
 import { bytes, type Column, count, list, MIB, shownAs, view, type View, type Views } from './column.ts'
 

@@ -1,5 +1,5 @@
 /** Columns of `capacity` and `site prices`. */
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import type { CapacityView } from '../../rpc/operations/sites.ts'
 import { many } from '../../base/phrases.ts'
 import { count, fullName, MIB, time, view, type Views, WIDE } from './column.ts'

@@ -1,11 +1,11 @@
 /** Columns of the `vm` commands. */
-import { humanBytes, span } from '../../../protocols/amounts.ts'
+import { humanBytes, span } from '../../../protocols/wording/amounts.ts'
 import type { LeftBehind } from '../../vm/imports/foreign-vm.ts'
 import type { MoveForecast, Range, VmView } from '../../rpc/views.ts'
 import type { GuestAddresses } from '../../drivers/guest-access/addresses.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
 import { MARK_ROWS, rowsOf, sizeOf } from '../../vm/vm-marks.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import { humanDuration, humanRange } from '../output/human.ts'
 import {
   bytes,
@@ -25,7 +25,7 @@ import {
 } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
-import { describeLoss } from '../../vm/loss.ts'
+import { describeLoss } from '../../vm/protection/loss.ts'
 
 const tenths = shownAs((value: number) => value.toFixed(1), { right: true })
 

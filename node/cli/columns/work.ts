@@ -1,5 +1,5 @@
 /** Columns of the `job`, `diff`, `config` and `version` commands. */
-import { span } from '../../../protocols/amounts.ts'
+import { span } from '../../../protocols/wording/amounts.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { percentDone, shownOf, stepName } from '../../endpoints/status/page/job-steps.ts'
 import type { Entry } from '../files/entry.ts'

@@ -5,7 +5,7 @@ import type { Command } from '../command.ts'
 import { confirmed, YES } from '../input/confirmation.ts'
 import { INTERRUPTED, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { SETTING_FLAG, settingsOf } from './setting-flag.ts'
+import { SETTING_FLAG, settingsOf } from './vms/setting-flag.ts'
 
 export const DRIVER_CHECK: Command = {
   name: 'driver check',
@@ -31,7 +31,7 @@ async function check(session: Session): Promise<number> {
   const [{ checkProgram }, { programAt }, { vmSpec }] = await Promise.all([
     import('../../drivers/program/check.ts'),
     import('../../drivers/program/calls.ts'),
-    import('../../vm/spec-checks.ts'),
+    import('../../vm/spec/spec-checks.ts'),
   ])
   const { data: spec, error } = vmSpec.safeParse({
     name: 'check',

@@ -1,5 +1,5 @@
 /** Checks `--keep`, in which `m` means minutes but is easily mistaken for months. */
-import { minutesIn, whyMisread, storedSpan } from '../../vm/protection.ts'
+import { minutesIn, whyMisread, storedSpan } from '../../vm/protection/protection.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 

@@ -3,8 +3,8 @@ import { type Command, instead } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import { PEER_OR_SELF, VM } from './arguments.ts'
-import { readSpec } from './vm-create.ts'
-import { labelsIn } from './vm-flags.ts'
+import { readSpec } from './vms/vm-create.ts'
+import { labelsIn } from './vms/vm-flags.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
 export const VM_EXPLAIN: Command = {

@@ -122,7 +122,7 @@ export const PROJECT_COMMANDS: readonly Command[] = [
 ]
 
 async function change(session: Session, method: 'project.create' | 'project.set'): Promise<number> {
-  const { parseSize } = await import('../../vm/spec-size.ts')
+  const { parseSize } = await import('../../vm/spec/spec-size.ts')
   const limit = (flag: string, parse: typeof parseSize, example: string): number | null | undefined => {
     const text = session.text(flag)
     if (text === undefined) return undefined

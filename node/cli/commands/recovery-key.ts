@@ -1,7 +1,7 @@
 /** `godwit recovery-key` names the key that lets a new machine take over a lost office, and `godwit recover` uses it. */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { must } from '../../../protocols/outcome.ts'
-import { many } from '../../../protocols/plural.ts'
+import { many } from '../../../protocols/wording/plural.ts'
 import { listed } from '../../base/text.ts'
 import type { Succession } from '../../cluster/data-folder/successor/first-logs.ts'
 import { type Command, instead } from '../command.ts'
@@ -10,7 +10,7 @@ import { unless, usage } from '../failures.ts'
 import { confirmed, DRY_RUN, isAtTerminal } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { checkName } from './credentials.ts'
-import { nameNextStep, NEW_FOLDER } from './join.ts'
+import { nameNextStep, NEW_FOLDER } from './hosts/join.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { view } from '../columns/column.ts'
 

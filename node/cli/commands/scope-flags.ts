@@ -1,6 +1,6 @@
 /** The flags that say where an operator's role holds, and for how long. */
 import { parseDuration } from '../../base/duration.ts'
-import type { Scope } from '../../state/rights.ts'
+import type { Scope } from '../../state/access/rights.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 

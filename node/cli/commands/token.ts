@@ -2,11 +2,11 @@
 import { flagOf } from '../../base/config/config-keys.ts'
 import { parseDuration } from '../../base/duration.ts'
 import type { Answered } from '../../endpoints/control/client.ts'
-import type { Rights } from '../../state/rights.ts'
+import type { Rights } from '../../state/access/rights.ts'
 import { below, type Command, instead } from '../command.ts'
 import { envelopeOf, usage } from '../failures.ts'
 import { asksOperator, confirmed, DRY_RUN, isYes, noteAssumedForce } from '../input/confirmation.ts'
-import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
+import { EARLY, earlyOf, hintAtEarly } from './vms/early-flag.ts'
 import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -253,7 +253,7 @@ async function createForOperator(session: Session, rights: Rights): Promise<numb
     rights,
     forMs: lifetimeOf(session),
   })
-  const { describeRights } = await import('../../state/rights.ts')
+  const { describeRights } = await import('../../state/access/rights.ts')
   const { expiresAt, id } = answered.value
   return print(session, answered, [
     `token ${id} admits one operator until ${expiresAt}, as ${describeRights(rights)}`,

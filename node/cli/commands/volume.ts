@@ -4,7 +4,7 @@ import { DRY_RUN, nameInQuestion } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
-import { withUnit } from './vm-disk-flags.ts'
+import { withUnit } from './vms/vm-disk-flags.ts'
 import { watch } from '../output/watch.ts'
 
 const VOLUME = { name: 'volume', summary: 'name of the volume; site/name for another site' } as const
@@ -96,7 +96,7 @@ function placeOf(typed: string): { name: string; site?: string } {
 }
 
 async function create(session: Session): Promise<number> {
-  const { parseSize } = await import('../../vm/spec-size.ts')
+  const { parseSize } = await import('../../vm/spec/spec-size.ts')
   const size = session.text('size')
   const dryRun = session.has('dryRun')
   const sizeMiB =

@@ -7,13 +7,13 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { SECRET_BYTES_MAX } from '../../../protocols/limits.ts'
 import { runProgram } from '../../base/program.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { seal, type SecretValues, whyTooLong } from '../../vm/envelope.ts'
-import { secretNamesIn, withSealed } from '../../vm/sealed-user-data.ts'
-import { fillSecrets } from '../../vm/secret-filling.ts'
-import type { SecretSource, SecretSources } from '../../vm/secret-sources.ts'
+import { seal, type SecretValues, whyTooLong } from '../../vm/user-data/envelope.ts'
+import { secretNamesIn, withSealed } from '../../vm/user-data/sealed-user-data.ts'
+import { fillSecrets } from '../../vm/user-data/secret-filling.ts'
+import type { SecretSource, SecretSources } from '../../vm/user-data/secret-sources.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { DEFAULT_PROJECT } from '../../state/projects.ts'
+import { DEFAULT_PROJECT } from '../../state/access/projects.ts'
 
 /**
  * The site and project for which secrets are sealed. `escrow` is another site, whose hosts can add a spare host to the

@@ -2,7 +2,7 @@
  * The checks of `godwit doctor`, one row each. A check looks at facts of this host, and of its peer if that runs, and
  * says for each finding what to do. The table in docs/reference/doctor.md is generated from `CHECKS`.
  */
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import { describeFailure, nextStep } from '../../../protocols/errors.ts'
 import type { Absence } from '../../../protocols/errors/machine.ts'
 import { describeClock } from '../../base/clock-difference.ts'

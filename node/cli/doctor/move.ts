@@ -6,7 +6,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { Readable } from 'node:stream'
-import { humanBytes, span } from '../../../protocols/amounts.ts'
+import { humanBytes, span } from '../../../protocols/wording/amounts.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { withFile } from '../../../storage/pipe-path.ts'
 import type { JobView, PeerView, VmView } from '../../rpc/views.ts'
@@ -18,8 +18,8 @@ import type { Session } from '../session.ts'
 import { sending, withSocket } from '../standard-streams.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
 import { fullName } from '../columns/column.ts'
-import type { Nic } from '../commands/nic-flag.ts'
-import { nicsOf } from '../commands/vm-flags.ts'
+import type { Nic } from '../commands/vms/nic-flag.ts'
+import { nicsOf } from '../commands/vms/vm-flags.ts'
 
 /** The timeout of a request. It allows for a slow link, or for a proposal that waits for an election. */
 const ANSWER_MS = 20_000

@@ -1,7 +1,7 @@
 /** Examines the two kinds of path to other peers that need care: those over HTTPS, and those that drop large packets. */
 import { smallPacketSocket } from '../../../protocols/libp2p/small-packets.ts'
 import { DIAL_MS_MAX } from '../../../protocols/limits.ts'
-import { SMALL_PACKETS_ADVICE } from '../../../protocols/small-packets-advice.ts'
+import { SMALL_PACKETS_ADVICE } from '../../../protocols/wording/small-packets-advice.ts'
 import { isWebAddress, originOf, WEB_PATHS } from '../../../protocols/web-addresses.ts'
 import { listed } from '../../base/text.ts'
 import type { DialBack, PeerView } from '../../rpc/views.ts'

@@ -6,13 +6,13 @@ import type { FleetSiteView } from '../../rpc/operations/rollouts.ts'
 import type { Session } from '../session.ts'
 import type { Difference } from './entry.ts'
 import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
-import { hasOutsider } from '../../state/fleet-troubles.ts'
+import { hasOutsider } from '../../state/fleets/fleet-troubles.ts'
 import { unless } from '../failures.ts'
 import { valueAt } from '../../base/config/yaml.ts'
 import type { Source } from './documents.ts'
 import { type Rendered, termsOf } from '../../features/fleets/rules/render.ts'
 import type { Revision } from '../../features/fleets/rules/revision.ts'
-import { lossesOfFailover, lossesOfRule } from '../../vm/protection-losses.ts'
+import { lossesOfFailover, lossesOfRule } from '../../vm/protection/protection-losses.ts'
 
 /**
  * Returns the differences between two drafts of a fleet's revision. Sealed secrets and the waves of the rollout are

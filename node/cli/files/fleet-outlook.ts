@@ -3,11 +3,11 @@
  * same requirements.
  */
 import { listed } from '../../base/text.ts'
-import type { NewSpec } from '../../vm/spec.ts'
+import type { NewSpec } from '../../vm/spec/spec.ts'
 import { envelopeOf } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, isAway, mapAtOnce } from './kind.ts'
-import { foldersOf } from '../../vm/container-folders.ts'
+import { foldersOf } from '../../vm/containers/container-folders.ts'
 
 /**
  * A site and the spec to try there. `hasVms` means that the site already has the fleet's VMs, whose memory and devices

@@ -47,7 +47,7 @@ import {
 import { signed } from '../credentials/signing-key.ts'
 import { kernelAdvice } from '../../vm/kernel-disc.ts'
 import { isLasting } from '../../features/fleets/rules/local-changes.ts'
-import { isUnder } from '../../vm/spec-paths.ts'
+import { isUnder } from '../../vm/spec/spec-paths.ts'
 import { forFleet, parseConfig } from '../../base/config/config.ts'
 import { secretKeysIn } from '../config-secrets.ts'
 import { isOfHosts, type RenderedHost, UNSIGNED } from '../../features/fleets/rules/host-terms.ts'

@@ -1,7 +1,7 @@
 /** Names the grants that limited sites lack for the VMs in the files, each with the command that gives it. */
 import { listed } from '../../base/text.ts'
 import type { SiteView } from '../../rpc/views.ts'
-import type { NewSpec } from '../../vm/spec.ts'
+import type { NewSpec } from '../../vm/spec/spec.ts'
 import { isAway, isDenied, type World } from './kind.ts'
 
 /** A VM that the files want at a site. The site may have yet to join. */

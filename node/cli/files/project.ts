@@ -2,8 +2,8 @@
 import { z } from 'zod'
 import { QUOTA_MAX } from '../../../protocols/limits.ts'
 import { listed } from '../../base/text.ts'
-import { plainName } from '../../vm/spec-devices.ts'
-import { parseSize } from '../../vm/spec-size.ts'
+import { plainName } from '../../vm/spec/spec-devices.ts'
+import { parseSize } from '../../vm/spec/spec-size.ts'
 import { checked } from './documents.ts'
 import { differences, type Kind, type Plan, rehearse, type World } from './kind.ts'
 

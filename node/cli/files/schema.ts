@@ -3,7 +3,7 @@
  * the other notations that people may write.
  */
 import { z } from 'zod'
-import { SPEC_ALIASES } from '../../vm/spec-size.ts'
+import { SPEC_ALIASES } from '../../vm/spec/spec-size.ts'
 import { KIND_NAMES, type KindName, KINDS } from './kinds.ts'
 
 type Schema = z.core.JSONSchema.JSONSchema

@@ -2,7 +2,7 @@
 import { valueAt } from '../../base/config/yaml.ts'
 import { sealedSpec } from '../../features/fleets/rules/render.ts'
 import { columnKey } from '../../features/fleets/rules/template.ts'
-import type { NewSpec } from '../../vm/spec.ts'
+import type { NewSpec } from '../../vm/spec/spec.ts'
 import { usage } from '../failures.ts'
 import { secretSealer } from '../credentials/secrets.ts'
 import type { Session } from '../session.ts'

@@ -1,5 +1,5 @@
 /**
- * The document of a VM: a spec, and where the VM is created. node/vm/applied-spec.ts decides which keys are applied to
+ * The document of a VM: a spec, and where the VM is created. node/vm/spec/applied-spec.ts decides which keys are applied to
  * an existing VM.
  */
 import { isAbsolute, join } from 'node:path'
@@ -19,16 +19,16 @@ import {
   markOf,
   refusedAsRenamed,
   wasRenamedFrom,
-} from '../../vm/applied-spec.ts'
-import { patchOf } from '../commands/vm-edit.ts'
-import { secretNamesIn, splitSealed, withSealed } from '../../vm/sealed-user-data.ts'
-import { fillSecrets } from '../../vm/secret-filling.ts'
-import { secretSources } from '../../vm/secret-sources.ts'
-import { digestOf } from '../../vm/spec-digest.ts'
-import { withSizeAlias } from '../../vm/spec-size.ts'
-import { writtenSpec } from '../../vm/spec-text.ts'
-import { type NewSpec, unplaced, vmName } from '../../vm/spec.ts'
-import { isWithheld } from '../../vm/withheld-user-data.ts'
+} from '../../vm/spec/applied-spec.ts'
+import { patchOf } from '../commands/vms/vm-edit.ts'
+import { secretNamesIn, splitSealed, withSealed } from '../../vm/user-data/sealed-user-data.ts'
+import { fillSecrets } from '../../vm/user-data/secret-filling.ts'
+import { secretSources } from '../../vm/user-data/secret-sources.ts'
+import { digestOf } from '../../vm/spec/spec-digest.ts'
+import { withSizeAlias } from '../../vm/spec/spec-size.ts'
+import { writtenSpec } from '../../vm/spec/spec-text.ts'
+import { type NewSpec, unplaced, vmName } from '../../vm/spec/spec.ts'
+import { isWithheld } from '../../vm/user-data/withheld-user-data.ts'
 import { causeOfError } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import { askDry, type Rehearsal } from '../rehearsal.ts'
@@ -56,7 +56,7 @@ import { lackingGrants } from './lacking-grants.ts'
 import { keepingKernel } from '../../vm/kernel-disc.ts'
 import { withImpliedFirmware } from '../../vm/hardware.ts'
 import { suffixedNames } from '../../vm/free-names.ts'
-import { keepsIdentity } from '../../vm/meta-data.ts'
+import { keepsIdentity } from '../../vm/user-data/meta-data.ts'
 import { lossesOfChanges } from '../losses.ts'
 
 const keys = z.strictObject({

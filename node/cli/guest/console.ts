@@ -2,7 +2,7 @@
  * `godwit vm console`: the serial console of a guest, on a terminal or between pipes. On a terminal the session
  * survives a move, a restart and a lost connection, until the person leaves or the VM is shut down.
  */
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { GuestControl, GuestStream } from '../../../protocols/guest/stream.ts'
 import { clean } from '../../base/text.ts'

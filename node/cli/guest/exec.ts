@@ -1,5 +1,5 @@
 /** `godwit vm exec`: runs a command in a guest, through its QEMU agent. */
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { EXEC_INPUT_BYTES_MAX } from '../../../protocols/limits.ts'
 import { INTERRUPTED, SIGNALLED, usage } from '../failures.ts'

@@ -6,7 +6,7 @@
  */
 import { spawn } from 'node:child_process'
 import type { Writable } from 'node:stream'
-import { DEFAULT_PROJECT } from '../../state/projects.ts'
+import { DEFAULT_PROJECT } from '../../state/access/projects.ts'
 import { START_MS } from '../commands/job.ts'
 import { envelopeOf, Refused } from '../failures.ts'
 import { exitOf, follow } from '../waits/job.ts'

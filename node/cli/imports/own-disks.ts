@@ -3,7 +3,7 @@
  * failure, so that a retry stores nothing twice.
  */
 import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
-import type { NewSpec } from '../../vm/spec.ts'
+import type { NewSpec } from '../../vm/spec/spec.ts'
 import type { JobEnd } from '../waits/job.ts'
 
 type Disk = NewSpec['disks'][number]

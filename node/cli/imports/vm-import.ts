@@ -12,7 +12,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
 import { ByteStream } from '../../../storage/files/import/byte-stream.ts'
 import { HEAD_BYTES, inspect, tooLarge } from '../../../storage/images/file-kinds.ts'
-import { checksSignatures } from '../../drivers/qemu/secure-boot.ts'
+import { checksSignatures } from '../../drivers/qemu/firmware/secure-boot.ts'
 import { STATE_BYTES_MAX, tpmIn, uefiIn, WITHOUT_STATE } from '../../vm/imports/foreign-state.ts'
 import {
   type Choices,
@@ -27,7 +27,7 @@ import {
 } from '../../vm/imports/foreign-vm.ts'
 import { packState } from '../../vm/firmware-state.ts'
 import { START_MS } from '../commands/job.ts'
-import { nicOf } from '../commands/nic-flag.ts'
+import { nicOf } from '../commands/vms/nic-flag.ts'
 import { envelopeOf, INTERRUPTED, Refused, usage } from '../failures.ts'
 import { yamlText } from '../output/formats.ts'
 import { amountOf } from '../output/progress.ts'

@@ -1,5 +1,5 @@
 /** Says why a site was chosen for a VM. */
-import { span } from '../../../protocols/amounts.ts'
+import { span } from '../../../protocols/wording/amounts.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
 import type { Session } from '../session.ts'
 import { many } from '../../base/phrases.ts'

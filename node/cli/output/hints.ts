@@ -1,5 +1,5 @@
 /** Rewrites the messages of a peer in the words that the operator has typed. */
-import { shellLine } from '../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../protocols/wording/shell-quoting.ts'
 import { withSitesInCommands } from '../../base/suggested-commands.ts'
 import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'
 import type { Values, Words } from '../invocation.ts'

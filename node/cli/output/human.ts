@@ -1,5 +1,5 @@
 /** Formats ages, ranges, shares and keys for the command line. */
-import { span } from '../../../protocols/amounts.ts'
+import { span } from '../../../protocols/wording/amounts.ts'
 
 /** Formats a duration for a table: `340ms`, `12s`, `3m`, `5h`, `2d`. */
 export const humanDuration = (ms: number): string => span(ms, 'compact')

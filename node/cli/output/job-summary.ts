@@ -1,5 +1,5 @@
 /** Formats a job that is done. The last line says what has happened. */
-import { humanBytes, span } from '../../../protocols/amounts.ts'
+import { humanBytes, span } from '../../../protocols/wording/amounts.ts'
 import { clean } from '../../base/text.ts'
 import { many } from '../../base/phrases.ts'
 import { JOB_KINDS, type JobKind } from '../../rpc/job-kinds.ts'

@@ -2,7 +2,7 @@
  * Describes a VM's last backup for `vm show`. It reads the jobs that the peer knows, because a repository may be slow,
  * or open only to another peer.
  */
-import { shellLine } from '../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../protocols/wording/shell-quoting.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { humanDuration } from './human.ts'

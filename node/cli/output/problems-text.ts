@@ -1,6 +1,6 @@
 /** Formats problems for a terminal, with the same text as the status page and the command to type. */
 import { styleText } from 'node:util'
-import { shellLine } from '../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../protocols/wording/shell-quoting.ts'
 import type { ProblemView } from '../../rpc/views.ts'
 import { span } from '../../base/phrases.ts'
 import { clean, listed, shownWithSites } from '../../base/text.ts'

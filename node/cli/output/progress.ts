@@ -2,7 +2,7 @@
  * Prints the progress of a job to stderr: a line that is redrawn on a terminal, else up to one line a second (JSON with `-o jsonl`).
  * Byte counts never decrease, even if answers arrive out of order.
  */
-import { humanBytes, span } from '../../../protocols/amounts.ts'
+import { humanBytes, span } from '../../../protocols/wording/amounts.ts'
 import { SCHEMA } from '../../endpoints/control/envelope.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { moveActivity, percentDone, shownOf, stageOf, STAGES } from '../../endpoints/status/page/job-steps.ts'

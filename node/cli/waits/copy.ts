@@ -4,8 +4,8 @@
  */
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
-import { describeCopy } from '../../vm/copy-advice.ts'
-import { isSynchronous } from '../../vm/protection.ts'
+import { describeCopy } from '../../vm/protection/copy-advice.ts'
+import { isSynchronous } from '../../vm/protection/protection.ts'
 import { type CopyMark, isHostSilent, isReportCurrent } from '../../vm/vm-marks.ts'
 import type { OptionRow } from '../command.ts'
 import { humanDuration } from '../output/human.ts'

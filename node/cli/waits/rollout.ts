@@ -5,7 +5,7 @@ import { listed } from '../../base/text.ts'
 import type { FleetSiteView } from '../../rpc/operations/rollouts.ts'
 import { isPeerAway } from './job-poller.ts'
 import type { Session } from '../session.ts'
-import { hasOutsider } from '../../state/fleet-troubles.ts'
+import { hasOutsider } from '../../state/fleets/fleet-troubles.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
 import { many } from '../../base/phrases.ts'
 

@@ -2,8 +2,12 @@
 import { describeFailure, type Failure, GodwitError } from '../../../protocols/errors.ts'
 import { refuseIf } from '../../../protocols/outcome.ts'
 import type { VmView } from '../../rpc/views.ts'
-import { DEFAULT_RPO, isSynchronous } from '../../vm/protection.ts'
-import { describeSiteFailover, howToArmForSite, priceOfSiteFailover } from '../../vm/site-failover.ts'
+import { DEFAULT_RPO, isSynchronous } from '../../vm/protection/protection.ts'
+import {
+  describeSiteFailover,
+  howToArmForSite,
+  priceOfSiteFailover,
+} from '../../vm/protection/site-failover.ts'
 import { isHostSilent, isReportCurrent } from '../../vm/vm-marks.ts'
 import { humanDuration } from '../output/human.ts'
 import type { Session } from '../session.ts'

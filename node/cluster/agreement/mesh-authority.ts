@@ -12,7 +12,7 @@ import { printGeneration } from '../../../protocols/epoch.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { isRemoved, type MeshState } from '../../state/mesh.ts'
 import { fullName } from '../../state/peer-names.ts'
-import { isTrusted } from '../../state/site-rights.ts'
+import { isTrusted } from '../../state/access/site-rights.ts'
 
 type Log = { readonly state: MeshState; readonly generation: number }
 type Border = { readonly isClosed: boolean; disowns(peer: PeerId): boolean }

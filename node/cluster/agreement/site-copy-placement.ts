@@ -19,7 +19,7 @@ import { copyAnswer, copyAsk, PROTOCOL as COPY } from '../../../protocols/roles/
 import type { Transport } from '../../../protocols/transport.ts'
 import { type Admitted, admittedById, admittedBySite } from '../../state/mesh-index.ts'
 import { isRemoved } from '../../state/mesh.ts'
-import { isLimited, isTrusted } from '../../state/site-rights.ts'
+import { isLimited, isTrusted } from '../../state/access/site-rights.ts'
 import { type Knowledge, uplinkOf } from './candidate-survey.ts'
 import type { Agreement } from './agreement.ts'
 import type { NodeConfig } from '../../base/config/node-config.ts'

@@ -17,7 +17,7 @@ import { decodeSnapshotFile } from '../../../storage/snapshot-file.ts'
 import type { Config } from '../../base/config/config.ts'
 import { MESH_GROUP, siteGroupOf } from '../../state/genesis.ts'
 import type { MeshState } from '../../state/mesh.ts'
-import { isLimited } from '../../state/site-rights.ts'
+import { isLimited } from '../../state/access/site-rights.ts'
 import type { SiteState } from '../../state/site.ts'
 import { checkStore } from './binding-check.ts'
 import { dice } from './dice.ts'
@@ -34,7 +34,7 @@ import {
 import { confirmOps, vmsToConfirm } from './unconfirmed-vms.ts'
 import { ifUndamaged } from '../raft/open-log.ts'
 import { type Replacement, replacement } from './replace.ts'
-import { many } from '../../../protocols/plural.ts'
+import { many } from '../../../protocols/wording/plural.ts'
 
 /**
  * The description of the new generation that the recovery of a Raft group starts. The commands also print it as JSON,

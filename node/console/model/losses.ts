@@ -1,9 +1,9 @@
 /** Says how a VM is protected, and what it would lose now. A fact that could not be read is called unknown, never absent. */
 import { many, span } from '../../base/phrases.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { describeCopy, isInSync } from '../../vm/copy-advice.ts'
-import { describeLoss, type Loss, replicaAt } from '../../vm/loss.ts'
-import { describeSiteFailover } from '../../vm/site-failover.ts'
+import { describeCopy, isInSync } from '../../vm/protection/copy-advice.ts'
+import { describeLoss, type Loss, replicaAt } from '../../vm/protection/loss.ts'
+import { describeSiteFailover } from '../../vm/protection/site-failover.ts'
 import type { Moment } from './timeline.ts'
 
 export type Protection = Pick<Answer<'vm.show'>, 'protect' | 'vm'> & {

@@ -1,6 +1,6 @@
 /** The messages between the console's page and `godwit ui`. */
 import type { Method } from '../../rpc/operations.ts'
-import type { Rights } from '../../state/rights.ts'
+import type { Rights } from '../../state/access/rights.ts'
 import type { Forms, Order } from './orders.ts'
 
 /** What the page reads once, when it is loaded. */

@@ -8,7 +8,7 @@ import { isIPv4 } from 'node:net'
 import type { Forward } from '../../vm/forwards.ts'
 
 /**
- * The loopback address on which a peer opens temporary port forwards (../qemu/guest-dial.ts). Nothing else uses it, so
+ * The loopback address on which a peer opens temporary port forwards (../qemu/agent/guest-dial.ts). Nothing else uses it, so
  * a forward left by a killed peer is recognisable.
  */
 export const DIAL_ADDRESS = '127.47.10.1'

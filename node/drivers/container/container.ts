@@ -14,7 +14,7 @@ import { textOf } from '../../base/files.ts'
 import { isAlive } from '../../base/processes.ts'
 import { slotted } from '../../vm/disk-slots.ts'
 import { isImageOf } from '../../vm/runtimes.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import { qemuFailure, wrongState } from '../common/failures.ts'
 import {
   changeRecord,
@@ -33,7 +33,7 @@ import { freeze, killGroups, thaw, usageIn } from './groups.ts'
 import { hold } from './hold.ts'
 import { checkRoom, isFull } from './room.ts'
 import { bundleOf, HOME } from './runc-config.ts'
-import { foldersOf } from '../../vm/container-folders.ts'
+import { foldersOf } from '../../vm/containers/container-folders.ts'
 import { runProgram } from '../../base/program.ts'
 
 /** The time that the supervisor gets for a kill or a reset. A kill flushes the container's cached writes. */

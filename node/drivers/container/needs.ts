@@ -5,7 +5,7 @@ import { release } from 'node:os'
 import { join } from 'node:path'
 import { closingOthers } from '../../../protocols/descriptors.ts'
 import { textOf } from '../../base/files.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import { identityOf } from '../common/tools.ts'
 
 /** Each program with its Debian package. */

@@ -4,8 +4,8 @@
  */
 import { hash } from 'node:crypto'
 import { basename } from 'node:path'
-import { type Member, type Mount, mountsOf } from '../../vm/container-members.ts'
-import { type ContainerProcess, expanded } from '../../vm/container-process.ts'
+import { type Member, type Mount, mountsOf } from '../../vm/containers/container-members.ts'
+import { type ContainerProcess, expanded } from '../../vm/containers/container-process.ts'
 import { slotted } from '../../vm/disk-slots.ts'
 import { CHANGES_SLOT, isImageOf, renamesFolders } from '../../vm/runtimes.ts'
 import { spellingsOf } from '../../vm/service-names.ts'
@@ -15,7 +15,7 @@ import type { QemuMachine } from '../qemu/machine.ts'
 import { type Card, cardSteps, hostFiles, routerSteps, type Step } from './cards.ts'
 import { type Groups, HYBRID } from './groups.ts'
 import { bindText, bundleOf, HOME, idOf, IDS, runcConfig, sharedLimits } from './runc-config.ts'
-import { readHostFolder } from '../../vm/container-folders.ts'
+import { readHostFolder } from '../../vm/containers/container-folders.ts'
 
 /**
  * A container or sidecar with its command. `emptying` is the token that requests the deletion of its written files

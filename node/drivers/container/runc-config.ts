@@ -3,7 +3,7 @@
  * describes the same settings. The functions are pure.
  */
 import { OOM_SCORE } from '../../../protocols/limits.ts'
-import type { ContainerProcess } from '../../vm/container-process.ts'
+import type { ContainerProcess } from '../../vm/containers/container-process.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import type { MachineConfig } from '../guests.ts'
 import type { Groups } from './groups.ts'

@@ -2,9 +2,9 @@
  * Checks that the host has what a container needs, apart from its disks. Each start runs this check first, as for QEMU
  * (../qemu/start-check.ts).
  */
-import { foldersOf } from '../../vm/container-folders.ts'
+import { foldersOf } from '../../vm/containers/container-folders.ts'
 import { slotted } from '../../vm/disk-slots.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import { qemuFailure } from '../common/failures.ts'
 import { checkBridges } from '../network/bridges.ts'
 import { whyNoContainers } from './needs.ts'

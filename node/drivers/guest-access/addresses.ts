@@ -1,7 +1,7 @@
 /** Finds the addresses and forwarded ports at which a guest of this host can be reached, and the ssh command for it. */
 import type { VmId } from '../../../protocols/ids.ts'
 import { type Forward, forwardsOf } from '../../vm/forwards.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import type { GuestAddress, GuestPort } from '../guest-port.ts'
 import { macOf } from '../../vm/mac.ts'
 

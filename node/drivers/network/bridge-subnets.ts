@@ -3,7 +3,7 @@
  * are derived from its own addresses.
  */
 import { BlockList, isIPv6 } from 'node:net'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 
 /** Addresses with their prefixes, by the name of the interface. */
 export type Addresses = Readonly<Record<string, readonly string[] | undefined>>

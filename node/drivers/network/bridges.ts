@@ -8,7 +8,7 @@ import { appendFile, mkdir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { textOf } from '../../base/files.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import { howToGetVlans, vlanBridge } from '../../vm/vlans.ts'
 
 const BRIDGE_CONF = '/etc/qemu/bridge.conf'

@@ -5,10 +5,10 @@
 import type { VmId } from '../../../protocols/ids.ts'
 import { numberOf } from '../../../protocols/ipv4.ts'
 import { NETWORK_MTU } from '../../../protocols/networks.ts'
-import { isIpv6 } from '../../vm/spec-devices.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import { isIpv6 } from '../../vm/spec/spec-devices.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import { macOf } from '../../vm/mac.ts'
-import { userDataFor } from '../../vm/user-data-format.ts'
+import { userDataFor } from '../../vm/user-data/user-data-format.ts'
 
 type Card = VmSpec['nics'][number] & { readonly name: string; readonly mac: string }
 

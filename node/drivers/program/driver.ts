@@ -9,7 +9,7 @@ import { setMaxListeners } from 'node:events'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import { writeSpec } from '../../vm/stored-spec.ts'
+import { writeSpec } from '../../vm/spec/stored-spec.ts'
 import { withDone } from '../common/waits.ts'
 import type { Disks } from '../disks.ts'
 import type { Driver, Granted } from '../driver.ts'
@@ -18,7 +18,7 @@ import { type Program, programAt } from './calls.ts'
 import { openNotes } from './notes.ts'
 import type { Description, Report } from './protocol.ts'
 import { Workload } from './workload.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 
 /**
  * The interval at which the operator's driver program is polled. It gives two polls for each sample of the load

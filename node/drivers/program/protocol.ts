@@ -3,7 +3,7 @@
  * and unknown fields are ignored.
  */
 import { z } from 'zod'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 
 export const PROTOCOL = 1
 

@@ -8,13 +8,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import { specOf, writeSpec } from '../../vm/spec/stored-spec.ts'
 import { turns, within } from '../common/waits.ts'
 import type { Machine, MachineConfig, MachineEvent } from '../guests.ts'
 import type { Program } from './calls.ts'
 import type { Note, Notes } from './notes.ts'
 import { type Report, type Subject, subjectOf, type Verb } from './protocol.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 
 /** The polling interval while a workload shuts down. */
 const ENDING_MS = 500

@@ -5,8 +5,8 @@
  */
 import assert from 'node:assert/strict'
 import type { VmId } from '../../../protocols/ids.ts'
-import { metaDataOf } from '../../vm/meta-data.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import { metaDataOf } from '../../vm/user-data/meta-data.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import { networkConfig } from '../network/network-config.ts'
 
 const SECTOR = 2048

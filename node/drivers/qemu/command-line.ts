@@ -15,7 +15,7 @@ import { layoutThree } from './layouts/three.ts'
 import { layoutTwo } from './layouts/two.ts'
 import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
 import { SYSTEMS } from './architectures.ts'
-import { tpmDevice } from './tpm.ts'
+import { tpmDevice } from './firmware/tpm.ts'
 import { BASE_MODEL } from '../../vm/cpu-levels.ts'
 import { type Arch, archOf } from '../../vm/hardware.ts'
 

@@ -18,7 +18,7 @@ import type { Taken } from '../moment.ts'
 import type { Preempt, Turn } from './disks/captures/capture-turns.ts'
 import { hold, startGuard } from './hold.ts'
 import { continueCpus, type Order, thaw } from './hold-marks.ts'
-import { GuestAgent } from './guest-agent.ts'
+import { GuestAgent } from './agent/guest-agent.ts'
 import {
   changeRecord,
   type MachineFolder,

@@ -5,7 +5,7 @@
  */
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { GuestAgent } from './guest-agent.ts'
+import { GuestAgent } from './agent/guest-agent.ts'
 import { continueCpus, isMarked, type Mark, type Order, thaw } from './hold-marks.ts'
 import { connectQmp } from './qmp.ts'
 import { cancelMigration } from './transfer/migration.ts'

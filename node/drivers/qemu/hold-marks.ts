@@ -8,7 +8,7 @@
  */
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { GuestAgent } from './guest-agent.ts'
+import type { GuestAgent } from './agent/guest-agent.ts'
 import type { Qmp } from './qmp.ts'
 import { statusOf } from './run-state.ts'
 import { cancelMigration } from './transfer/migration.ts'

@@ -3,10 +3,10 @@
  * is idempotent.
  */
 import { z } from 'zod'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import { qemuFailure } from '../common/failures.ts'
 import { poll } from '../common/waits.ts'
-import type { GuestAgent } from './guest-agent.ts'
+import type { GuestAgent } from './agent/guest-agent.ts'
 import type { Qmp } from './qmp.ts'
 
 /** The time that the guest's kernel gets to detect hot-plugged CPUs. */

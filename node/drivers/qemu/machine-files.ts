@@ -3,11 +3,11 @@ import { mkdir, realpath, stat, truncate, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { exists, writeWhole } from '../../../storage/files/system/durable.ts'
 import { cloudInitSeed } from './cloud-init.ts'
-import { requireFirmware, VARIABLES_FILE } from './firmware.ts'
+import { requireFirmware, VARIABLES_FILE } from './firmware/firmware.ts'
 import type { MachineFolder } from '../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine } from './machine.ts'
 import { qemuFailure } from '../common/failures.ts'
-import { checkTpm, readFlash, TPM_FOLDER } from './firmware-files.ts'
+import { checkTpm, readFlash, TPM_FOLDER } from './firmware/firmware-files.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
 
 /**
@@ -51,7 +51,7 @@ async function createFirmware(
   const template = await realpath(installed.variables)
   const source = (await exists(variables)) ? variables : (await exists(earlier)) ? earlier : template
   const before = await readFlash(source)
-  const { withoutSecureBoot, withSecureBoot } = await import('./secure-boot.ts')
+  const { withoutSecureBoot, withSecureBoot } = await import('./firmware/secure-boot.ts')
   const flash =
     spec.secureBoot === true ? withSecureBoot(before, await readFlash(template)) : withoutSecureBoot(before)
   if (flash === undefined)

@@ -10,7 +10,7 @@
  */
 import { join } from 'node:path'
 import { forwardsOf } from '../../vm/forwards.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import { passtAddresses } from '../common/loopback-means.ts'
 
 /** Each NIC has three sockets from here on. The numbers differ from those in ../network/taps.ts and tpm.ts. */

@@ -14,7 +14,7 @@ import { answerReads } from '../../../storage/files/bases/base-connection.ts'
 import type { Stores } from '../../../storage/files/import/ingest.ts'
 import { type ImageContent, openContent } from '../../../storage/files/export/image-content.ts'
 import type { FileEntry, FilesOrder, ReadFiles } from '../point-files.ts'
-import { mountHolding, mountsOf } from './guest-mounts.ts'
+import { mountHolding, mountsOf } from './agent/guest-mounts.ts'
 import { Guestfish, quoted } from './guestfish.ts'
 import { answer } from '../common/waits.ts'
 

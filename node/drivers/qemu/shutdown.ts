@@ -3,8 +3,8 @@
  * because a desktop may answer the button with a dialog, or by going to sleep.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { hasAgent } from './agent-port.ts'
-import type { GuestAgent } from './guest-agent.ts'
+import { hasAgent } from './agent/agent-port.ts'
+import type { GuestAgent } from './agent/guest-agent.ts'
 import { isAlive, type ProcessId } from '../../base/processes.ts'
 import type { Qmp } from './qmp.ts'
 import { POLL_MS } from '../common/waits.ts'

@@ -6,13 +6,13 @@
  * standby that cannot start the VM would be armed.
  */
 import { archOf } from '../../vm/hardware.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import { qemuFailure } from '../common/failures.ts'
 import { identityOf, missingTools, toolMissing, TPM_TOOLS } from '../common/tools.ts'
 import { checkBridges } from '../network/bridges.ts'
 import { SYSTEMS } from './architectures.ts'
 import type { Devices } from './devices/on-demand.ts'
-import { requireFirmware } from './firmware.ts'
+import { requireFirmware } from './firmware/firmware.ts'
 import type { Probed } from './probe.ts'
 
 /**

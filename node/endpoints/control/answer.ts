@@ -5,7 +5,7 @@
 import type { z } from 'zod'
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { spelled } from '../../../protocols/phrases.ts'
+import { spelled } from '../../../protocols/wording/phrases.ts'
 import type { Log } from '../../base/log.ts'
 import { isMethod, type Method, OPERATIONS } from '../../rpc/operations.ts'
 import type { Peer } from './peer.ts'

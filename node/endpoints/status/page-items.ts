@@ -7,7 +7,7 @@ import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '.
 import type { FleetSiteView, FleetView } from '../../rpc/operations/rollouts.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { describeIncomplete } from '../../vm/incomplete.ts'
-import { describeLoss, type Loss, replicaAt } from '../../vm/loss.ts'
+import { describeLoss, type Loss, replicaAt } from '../../vm/protection/loss.ts'
 import { linesOf, sizeOf } from '../../vm/vm-marks.ts'
 
 export const pick = <T, K extends keyof T>(item: T, ...keys: K[]): Pick<T, K> =>

@@ -7,7 +7,7 @@
 import { elapsedMs } from '../../../protocols/dates.ts'
 import type { WallTime } from '../../../protocols/rate/schedule.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { lifetimeMs } from '../../vm/protection.ts'
+import { lifetimeMs } from '../../vm/protection/protection.ts'
 
 type Schedule = NonNullable<Backup['schedule']>
 

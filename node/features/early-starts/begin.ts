@@ -8,7 +8,7 @@
  * Invariant: before a disk is made on an incomplete image, another peer has promised on disk to keep that image.
  */
 import type { Result } from '../../../migration/swarm/download-requests.ts'
-import { humanBytes } from '../../../protocols/amounts.ts'
+import { humanBytes } from '../../../protocols/wording/amounts.ts'
 import type { DiskState } from '../../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../../protocols/limits.ts'
@@ -21,7 +21,7 @@ import type { Rpc } from '../../rpc/rpc.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { poolIn } from '../../vm/pools.ts'
 import { QEMU, driverOf } from '../../vm/runtimes.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import type { Downloads } from '../images/store/downloads.ts'
 import type { Retention } from '../images/store/retention.ts'
 import { countMissingChunks } from '../images/store/stored-chunks.ts'

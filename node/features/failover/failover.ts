@@ -23,7 +23,7 @@ import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { claimMachine } from '../../toolkit/machine-claims.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import { cancelForLostSource } from '../vms/lost-source.ts'
 import { completeness, fetchForStart } from '../early-starts/early-points.ts'
 import { findPoint } from '../points/catalog.ts'

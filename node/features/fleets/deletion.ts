@@ -5,7 +5,7 @@
 import { refuse } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
-import { candidateOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
+import { candidateOf, type MeshFleet, newestNumber } from '../../state/fleets/mesh-fleets.ts'
 import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findFleet, heardOf, survey, type SurveyedSite } from './survey.ts'
 import { showFleet } from './views.ts'

@@ -16,7 +16,7 @@ import { FollowedWork } from '../../toolkit/followed-work.ts'
 import { type Life, withChecks } from '../../vm/boot-trial.ts'
 import { nameOfCheck } from '../../vm/check-text.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** A request from the site's leader waits this long for its download or disk capture to end. */

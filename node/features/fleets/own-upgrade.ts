@@ -13,7 +13,7 @@ import { attempt, type Branch, type Routine, spawn, waitFor } from '../../base/r
 import { isInUse, keptSetup, type Trial, type UpgradeRecord, type Upgrades } from '../../drivers/upgrades.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { HostProgress } from '../../rpc/operations/fleet-sites.ts'
-import { fleetNamed, type ListedRevision } from '../../state/mesh-fleets.ts'
+import { fleetNamed, type ListedRevision } from '../../state/fleets/mesh-fleets.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { readManifest } from '../images/store/stored-chunks.ts'
 import { withInstalledChunks } from './installed-chunks.ts'

@@ -10,7 +10,7 @@ import { REVISION_HOLDERS, HOLDERS_TRIED_MAX, REVISION_BYTES_MAX } from '../../.
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
-import { fleetNamed } from '../../state/mesh-fleets.ts'
+import { fleetNamed } from '../../state/fleets/mesh-fleets.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'

@@ -12,7 +12,7 @@ import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome
 import type { Manifest } from '../../../storage/images/manifest.ts'
 import { attempt, Branch, type Routine, type Runner, waitFor } from '../../base/routine.ts'
 import type { Ports } from '../../ports.ts'
-import { fleetsOf, type ListedRevision, stableOf } from '../../state/mesh-fleets.ts'
+import { fleetsOf, type ListedRevision, stableOf } from '../../state/fleets/mesh-fleets.ts'
 import { memory } from '../../toolkit/feature.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { readBytes } from '../points/host/attachments.ts'

@@ -5,7 +5,13 @@
 import { STOPPED_BY_MAX } from '../../../protocols/limits.ts'
 import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
-import { candidateOf, fleetNamed, fleetsOf, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
+import {
+  candidateOf,
+  fleetNamed,
+  fleetsOf,
+  type MeshFleet,
+  newestNumber,
+} from '../../state/fleets/mesh-fleets.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
 import { changeMesh } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'

@@ -1,8 +1,8 @@
 /** Drops the site's record of a fleet that the mesh has deleted, once the fleet's VMs are gone. Runs at a site's leader. */
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
-import { placedIn } from '../../state/fleet-vms.ts'
-import { fleetNamed } from '../../state/mesh-fleets.ts'
-import type { SiteFleet } from '../../state/site-fleets.ts'
+import { placedIn } from '../../state/fleets/fleet-vms.ts'
+import { fleetNamed } from '../../state/fleets/mesh-fleets.ts'
+import type { SiteFleet } from '../../state/fleets/site-fleets.ts'
 import { catchUp, proposeSite } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import type { Context } from './context.ts'

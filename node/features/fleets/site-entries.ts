@@ -1,6 +1,6 @@
 /** Commits the decisions about a fleet to the site's log, and records them in the journal. Runs at a site's leader. */
 import type { Routine } from '../../base/routine.ts'
-import type { SiteFleet } from '../../state/site-fleets.ts'
+import type { SiteFleet } from '../../state/fleets/site-fleets.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { proposeSpec } from '../vms/changes.ts'
 import type { Entry } from './rules/members.ts'

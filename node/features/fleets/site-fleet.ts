@@ -15,8 +15,8 @@ import {
   type MeshFleet,
   newestNumber,
   stableOf,
-} from '../../state/mesh-fleets.ts'
-import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
+} from '../../state/fleets/mesh-fleets.ts'
+import { fleetAt, type SiteFleet } from '../../state/fleets/site-fleets.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
@@ -41,7 +41,7 @@ import {
   STEPS_LOOP,
 } from './site-leader.ts'
 import { Trials } from './site-trials.ts'
-import { placedIn } from '../../state/fleet-vms.ts'
+import { placedIn } from '../../state/fleets/fleet-vms.ts'
 import type { Context } from './context.ts'
 
 /**

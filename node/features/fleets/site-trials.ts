@@ -7,7 +7,7 @@ import { attempt, type Routine } from '../../base/routine.ts'
 import { TRY_MS } from '../../drivers/guest-access/checks.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { isUnexpected } from '../../state/disk-labels.ts'
-import type { Member } from '../../state/site-fleets.ts'
+import type { Member } from '../../state/fleets/site-fleets.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { catchUp } from '../../toolkit/logs.ts'
@@ -15,7 +15,7 @@ import { type BootTrial, HOLD_MS, judgeBoot, type Life } from '../../vm/boot-tri
 import { LOAD_MS, LOADS_KEPT } from './rules/counts.ts'
 import { isStoppedByFleet, isToRun } from './rules/members.ts'
 import type { Trial } from './rules/site-steps.ts'
-import type { Placed } from '../../state/fleet-vms.ts'
+import type { Placed } from '../../state/fleets/fleet-vms.ts'
 import type { Context } from './context.ts'
 
 /**

@@ -2,14 +2,14 @@
 import type { FleetReport } from '../../../protocols/fleets.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
-import { judge, type JudgedSite, type Verdict } from '../../state/fleet-judge.ts'
+import { judge, type JudgedSite, type Verdict } from '../../state/fleets/fleet-judge.ts'
 import {
   candidateOf,
   fleetNamed,
   type ListedRevision,
   type MeshFleet,
   stableOf,
-} from '../../state/mesh-fleets.ts'
+} from '../../state/fleets/mesh-fleets.ts'
 import { admittedOf } from '../../state/mesh-index.ts'
 import type { Context } from './context.ts'
 import { revisionsOf } from './revisions.ts'

@@ -9,7 +9,7 @@ import {
   type ListedRevision,
   type MeshFleet,
   stableOf,
-} from '../../state/mesh-fleets.ts'
+} from '../../state/fleets/mesh-fleets.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { leadingOf, type Survey, survey, type SurveyedSite } from './survey.ts'
 import { siteNamed } from '../../state/mesh.ts'

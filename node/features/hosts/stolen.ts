@@ -7,11 +7,11 @@ import { must, refuse } from '../../../protocols/outcome.ts'
 import { fingerprintOf } from '../../../protocols/signatures.ts'
 import { listed } from '../../base/text.ts'
 import type { RemovalView } from '../../rpc/views.ts'
-import { fleetsOf } from '../../state/mesh-fleets.ts'
+import { fleetsOf } from '../../state/fleets/mesh-fleets.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import { networksOf } from '../../state/networks.ts'
-import { hasRole, isLimited } from '../../state/site-rights.ts'
-import { isKeyOf, withAdmitted } from '../../state/sponsors.ts'
+import { hasRole, isLimited } from '../../state/access/site-rights.ts'
+import { isKeyOf, withAdmitted } from '../../state/access/sponsors.ts'
 import {
   CHOICES_MAX,
   findHosts,
@@ -20,12 +20,12 @@ import {
   isHostLost,
   uniqueNameOf,
 } from '../../toolkit/lookup.ts'
-import { siteRule } from '../../vm/site-rule.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { siteRule } from '../../vm/protection/site-rule.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import { showVms } from '../vms/list.ts'
 import type { Context } from './context.ts'
-import type { Protection } from '../../vm/spec-protection.ts'
-import { ruleInForce } from '../../vm/rule-kinds.ts'
+import type { Protection } from '../../vm/spec/spec-protection.ts'
+import { ruleInForce } from '../../vm/protection/rule-kinds.ts'
 import { nearTo } from '../../state/replica-targets.ts'
 import { storedLogOf } from '../../toolkit/stored-logs.ts'
 

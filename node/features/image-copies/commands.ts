@@ -1,7 +1,7 @@
 /** Handles `image pin --copies` and `image copies`. ../images/pin.ts ends a pin. */
 import { HOLDERS_TRIED_MAX } from '../../../protocols/limits.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import { many } from '../../../protocols/plural.ts'
+import { many } from '../../../protocols/wording/plural.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { CopiesView } from '../../rpc/views.ts'
 import { type MeshPin, pinsOf } from '../../state/mesh-pins.ts'

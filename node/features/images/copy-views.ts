@@ -1,5 +1,5 @@
 /** Shows the images that are pinned on several hosts, as far as the mesh's log and this peer's observations tell. */
-import { many } from '../../../protocols/plural.ts'
+import { many } from '../../../protocols/wording/plural.ts'
 import type { CopiesView } from '../../rpc/views.ts'
 import { type MeshPin, pinsOf } from '../../state/mesh-pins.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'

@@ -14,7 +14,7 @@ import { exportImage, progressOf } from './export-image.ts'
 import { findImage } from './catalog.ts'
 import { readManifest } from './store/stored-chunks.ts'
 import type { Context, Handlers } from './context.ts'
-import { many } from '../../../protocols/plural.ts'
+import { many } from '../../../protocols/wording/plural.ts'
 
 export const IMAGE_JOBS = {
   'image.export': (context, { params }) =>

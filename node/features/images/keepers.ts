@@ -13,7 +13,7 @@ import { meteredSites } from '../../state/mesh-index.ts'
 import { mayKeepPin, type MeshPin } from '../../state/mesh-pins.ts'
 import { refusesVms } from '../../state/mesh.ts'
 import { inOrderFor } from '../../state/replica-targets.ts'
-import { isLimited } from '../../state/site-rights.ts'
+import { isLimited } from '../../state/access/site-rights.ts'
 import { isWitness } from '../../state/site.ts'
 import type { Context } from './context.ts'
 

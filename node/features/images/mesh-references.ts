@@ -3,8 +3,8 @@
  * these images are safe from pruning even before their features are loaded.
  */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
-import { placedIn } from '../../state/fleet-vms.ts'
-import { fleetsOf } from '../../state/mesh-fleets.ts'
+import { placedIn } from '../../state/fleets/fleet-vms.ts'
+import { fleetsOf } from '../../state/fleets/mesh-fleets.ts'
 import { pinsKeptBy } from '../../state/mesh-pins.ts'
 import type { SiteState } from '../../state/site.ts'
 import type { Context } from './context.ts'

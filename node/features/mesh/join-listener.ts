@@ -19,7 +19,7 @@ import type { Observation } from '../../observation/observation.ts'
 import type { Ports } from '../../ports.ts'
 import type { Admission } from '../../state/mesh-commands/admissions.ts'
 import { type MeshState, siteNamed } from '../../state/mesh.ts'
-import { namesSigners } from '../../state/signers.ts'
+import { namesSigners } from '../../state/access/signers.ts'
 import { invite } from '../../toolkit/invitations.ts'
 import { proposeMesh } from '../../toolkit/logs.ts'
 

@@ -1,5 +1,5 @@
 /**
- * Handles `site limit` and `site grant` (node/state/site-rights.ts). It also handles `raft confirm`, with which root
+ * Handles `site limit` and `site grant` (node/state/access/site-rights.ts). It also handles `raft confirm`, with which root
  * makes this peer follow a recovery that it has declined.
  */
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -9,7 +9,7 @@ import type { RightsChange } from '../../rpc/operations/site-rights.ts'
 import type { Grant } from '../../state/mesh-commands/site-rights.ts'
 import { type MeshState, peersOfSite } from '../../state/mesh.ts'
 import { networksOf } from '../../state/networks.ts'
-import { isLimited, type Limits, limitsOfNewSite } from '../../state/site-rights.ts'
+import { isLimited, type Limits, limitsOfNewSite } from '../../state/access/site-rights.ts'
 import type { Site } from '../../toolkit/ask-site.ts'
 import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'

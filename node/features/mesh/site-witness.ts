@@ -19,7 +19,7 @@ import { findSite } from '../../toolkit/ask-site.ts'
 import { passTo, withParams } from '../../toolkit/forwarding.ts'
 import { proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { connectedOf, findAwakePeer, type FoundPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { isLimited } from '../../state/site-rights.ts'
+import { isLimited } from '../../state/access/site-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
 type CopyAnswer = ReturnType<typeof copyAnswer.decode>

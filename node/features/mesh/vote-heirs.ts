@@ -1,7 +1,7 @@
 /** Predicts for a dry run whether votes can be handed over. The real command tries that, and waits for it. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { peersOfSite } from '../../state/mesh.ts'
-import { isTrusted } from '../../state/site-rights.ts'
+import { isTrusted } from '../../state/access/site-rights.ts'
 import { isHostLost } from '../../toolkit/lookup.ts'
 import type { Context } from './context.ts'
 

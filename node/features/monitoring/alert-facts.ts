@@ -17,7 +17,7 @@ import {
 import type { Duty } from '../../observation/alerts/schedule.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { peersOfSite, siteNamed } from '../../state/mesh.ts'
-import { isLimited } from '../../state/site-rights.ts'
+import { isLimited } from '../../state/access/site-rights.ts'
 import { showMetering } from '../mesh/metering.ts'
 import { showFleets } from '../fleets/views.ts'
 import { showPeers } from '../mesh/show.ts'

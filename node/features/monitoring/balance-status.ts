@@ -2,7 +2,7 @@
  * Provides the balancing data for `godwit status` and the status page: each site's advice, and whether this site has
  * the capacity to lose a host.
  */
-import { spelled } from '../../../protocols/phrases.ts'
+import { spelled } from '../../../protocols/wording/phrases.ts'
 import type { Routine } from '../../base/routine.ts'
 import { logsOf } from '../../placement/hosts.ts'
 import { losses } from '../../placement/planner/plan.ts'

@@ -3,8 +3,8 @@ import type { MetricName, MetricValues } from '../../observation/metrics.ts'
 import { type Loads, loadViews } from './load.ts'
 import { showPeers } from '../mesh/show.ts'
 import { listedVms } from '../vms/list.ts'
-import { isInSync } from '../../vm/copy-advice.ts'
-import { type Loss, lostSeconds } from '../../vm/loss.ts'
+import { isInSync } from '../../vm/protection/copy-advice.ts'
+import { type Loss, lostSeconds } from '../../vm/protection/loss.ts'
 import type { Context } from './context.ts'
 
 export type LoadMetric = Extract<

@@ -5,8 +5,8 @@
  * kind of problem that is not listed here is left out.
  */
 import type { ProblemView } from '../../rpc/views.ts'
-import { DEFAULT_PROJECT } from '../../state/projects.ts'
-import { covers, type Scope } from '../../state/rights.ts'
+import { DEFAULT_PROJECT } from '../../state/access/projects.ts'
+import { covers, type Scope } from '../../state/access/rights.ts'
 import { ABSENCES } from './problems/absences.ts'
 import { BUDGET_ROWS } from './problems/budget-rows.ts'
 import { DAMAGE_ROWS } from './problems/damage-rows.ts'

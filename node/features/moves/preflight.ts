@@ -12,7 +12,7 @@
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { spelled } from '../../../protocols/phrases.ts'
+import { spelled } from '../../../protocols/wording/phrases.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { SITE_UNREACHABLE } from '../../base/reasons.ts'
@@ -23,7 +23,7 @@ import type { Answer, Params } from '../../rpc/operations.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import { followersOf } from './group-moves.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
-import { withDiskSize } from '../../state/quotas.ts'
+import { withDiskSize } from '../../state/access/quotas.ts'
 import { whyNotTakenAlong } from '../../state/volumes.ts'
 import type { Context } from './context.ts'
 

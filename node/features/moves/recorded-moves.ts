@@ -7,7 +7,7 @@
  */
 import { describeFailure, type Failure, nextStep } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { heard } from '../../../protocols/phrases.ts'
+import { heard } from '../../../protocols/wording/phrases.ts'
 import { STORED_NOT_BEGUN, notBegun } from '../../../migration/move/not-begun.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { timeOfUlid } from '../../base/ulid.ts'

@@ -23,7 +23,7 @@ import { memory } from '../../toolkit/feature.ts'
 import { catchUp, proposeMesh, proposeSite } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { completeAddresses, unaddressed, whyNoAddresses } from './addresses.ts'
-import { isOnNetwork } from '../../state/site-rights.ts'
+import { isOnNetwork } from '../../state/access/site-rights.ts'
 import type { Context } from './context.ts'
 
 /** The pause after a failure. It is long, because the mesh's log may be unreachable for hours. */

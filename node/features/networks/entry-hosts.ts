@@ -8,7 +8,7 @@ import { isPort, portsOf } from '../../state/network-entries.ts'
 import { type MeshNetwork, networksOf } from '../../state/networks.ts'
 import { findAwakePeer } from '../../toolkit/lookup.ts'
 import { parseForward } from '../../vm/forwards.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import { currentNetwork, reaches } from './changes.ts'
 import type { Context, Handlers } from './context.ts'
 

@@ -15,13 +15,13 @@ import {
   openPool,
   unreported,
 } from '../../state/networks.ts'
-import { inProject } from '../../state/projects.ts'
+import { inProject } from '../../state/access/projects.ts'
 import { askEachSite, type Site, sitesWithPeers } from '../../toolkit/ask-site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { canAsk, connectedOf, findInMesh, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { networksIn } from './addresses.ts'
-import { isOnNetwork } from '../../state/site-rights.ts'
+import { isOnNetwork } from '../../state/access/site-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The parallelism and the timeout for asking hosts about their LANs. Most hosts must be dialled first. */

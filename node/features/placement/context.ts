@@ -2,7 +2,7 @@
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
 import type { SiteLoad } from '../../observation/history/site-load.ts'
-import type { Protection } from '../../vm/spec-protection.ts'
+import type { Protection } from '../../vm/spec/spec-protection.ts'
 import type { Context as OfImages } from '../images/context.ts'
 
 export type Context = OfImages &

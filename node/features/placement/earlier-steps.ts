@@ -6,7 +6,7 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { type Supposed, supposedIn } from '../../placement/hosts.ts'
 import type { SiteState, SiteVm } from '../../state/site.ts'
 import { specText } from '../../state/vm-spec.ts'
-import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
+import { specOf, unsupportedIn, writeSpec } from '../../vm/spec/stored-spec.ts'
 import { demandOf } from '../../state/capacity.ts'
 
 /**

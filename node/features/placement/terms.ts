@@ -2,7 +2,7 @@
  * Computes the points and vetoes for each host that the site's policy, its load and the administrator's program add to
  * the placement of one VM.
  */
-import type { Words } from '../../../protocols/phrases.ts'
+import type { Words } from '../../../protocols/wording/phrases.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
 import { weighing } from '../../placement/planner/plan.ts'
@@ -11,7 +11,7 @@ import { applying, type Opinion } from '../../placement/policy/program.ts'
 import { policyOf } from '../../placement/policy/site-policy.ts'
 import { newcomer } from '../../placement/snapshots.ts'
 import { staysOnHost } from '../../vm/runtime-limits.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import { askProgram, withLoad } from './informed.ts'
 import { hostsOfSite, readLoad } from './load.ts'
 import { hostsWithoutLoad } from './reachable-hosts.ts'

@@ -19,7 +19,7 @@ import { memory } from '../../toolkit/feature.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
 import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The time without a request after which the peer that coordinates a snapshot of several VMs counts as dead or cut off. */

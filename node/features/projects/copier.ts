@@ -1,6 +1,6 @@
 /** Copies the mesh's projects into the site's log. Runs at the site's leader. */
 import { isDeepStrictEqual } from 'node:util'
-import { projectsOf } from '../../state/projects.ts'
+import { projectsOf } from '../../state/access/projects.ts'
 import { catchUp, proposeSite } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import type { Context } from './context.ts'

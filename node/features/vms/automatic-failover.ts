@@ -10,12 +10,12 @@ import { type SiteInMesh, turnedRule } from '../../state/turned-rule.ts'
 import type { Context } from '../../toolkit/context.ts'
 import { listed } from '../../base/text.ts'
 import type { SiteState } from '../../state/site.ts'
-import { isSynchronous } from '../../vm/protection.ts'
-import type { Protection } from '../../vm/spec-protection.ts'
-import type { VmSpec } from '../../vm/spec.ts'
-import { specOf } from '../../vm/stored-spec.ts'
-import { siteRule } from '../../vm/site-rule.ts'
-import { ruleInForce } from '../../vm/rule-kinds.ts'
+import { isSynchronous } from '../../vm/protection/protection.ts'
+import type { Protection } from '../../vm/spec/spec-protection.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
+import { siteRule } from '../../vm/protection/site-rule.ts'
+import { ruleInForce } from '../../vm/protection/rule-kinds.ts'
 
 type Keys = Pick<VmSpec, 'failover' | 'name' | 'protect'>
 

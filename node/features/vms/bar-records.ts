@@ -3,7 +3,7 @@ import { SAFE_DEFAULTS } from '../../../protocols/features.ts'
 import { unrecordedBars } from '../../state/bars.ts'
 import { catchUp, proposeMesh } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import type { Context } from './context.ts'
 
 export const BAR_RECORDS: Loop<Context> = {

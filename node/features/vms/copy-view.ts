@@ -1,15 +1,15 @@
 /** Derives the state of a VM's synchronous copy in the cases that the report of its host does not cover. */
 import { isArmed, pairOf } from '../../state/pair-status.ts'
 import type { SiteVm } from '../../state/site.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import type { CopyMark } from '../../vm/vm-marks.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import { isWithoutEffect } from './automatic-failover.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
-import { isSynchronous } from '../../vm/protection.ts'
-import { siteRule } from '../../vm/site-rule.ts'
+import { isSynchronous } from '../../vm/protection/protection.ts'
+import { siteRule } from '../../vm/protection/site-rule.ts'
 import type { Context } from './context.ts'
-import { ruleInForce } from '../../vm/rule-kinds.ts'
+import { ruleInForce } from '../../vm/protection/rule-kinds.ts'
 
 /**
  * Returns whether a VM has automatic failover. The text search avoids parsing most specs, because a list may have

@@ -3,7 +3,7 @@
  * command works without a leader.
  */
 import { ok, refuseIf } from '../../../protocols/outcome.ts'
-import { spelled } from '../../../protocols/phrases.ts'
+import { spelled } from '../../../protocols/wording/phrases.ts'
 import { compare } from '../../base/collections.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Host } from '../../placement/filters.ts'
@@ -17,7 +17,7 @@ import { atSite, SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { findVm } from '../../toolkit/lookup.ts'
 import { withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { staysOnHost } from '../../vm/runtime-limits.ts'
-import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import { specOf, writeSpec } from '../../vm/spec/stored-spec.ts'
 import { learnHosts } from '../placement/host-abilities.ts'
 import { hostsWithoutLoad, reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { refusesRules } from '../placement/rule-checks.ts'

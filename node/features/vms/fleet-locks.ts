@@ -1,11 +1,11 @@
 /** Refuses the changes and moves that a VM's fleet forbids. */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { fleetOfVm } from '../../state/site-fleets.ts'
+import { fleetOfVm } from '../../state/fleets/site-fleets.ts'
 import type { SiteState, SiteVm } from '../../state/site.ts'
-import type { VmSpec } from '../../vm/spec.ts'
-import { specOf } from '../../vm/stored-spec.ts'
-import { isUnder, keysBetween } from '../../vm/spec-paths.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
+import { isUnder, keysBetween } from '../../vm/spec/spec-paths.ts'
 
 /**
  * Refuses a change to a key that the VM's fleet locks. `project` is always locked, because the operators of the fleet's

@@ -5,11 +5,11 @@ import type { Answer } from '../../rpc/operations.ts'
 import { nearTo } from '../../state/replica-targets.ts'
 import { defaultRule, writtenRule } from '../../state/turned-rule.ts'
 import type { Context } from '../../toolkit/context.ts'
-import { specChangesFor } from '../../vm/rule-changes.ts'
-import { ruleInForce } from '../../vm/rule-kinds.ts'
-import { siteRule } from '../../vm/site-rule.ts'
-import type { OwnProtection, RuleChange } from '../../vm/spec-protection.ts'
-import { writeSpec } from '../../vm/stored-spec.ts'
+import { specChangesFor } from '../../vm/protection/rule-changes.ts'
+import { ruleInForce } from '../../vm/protection/rule-kinds.ts'
+import { siteRule } from '../../vm/protection/site-rule.ts'
+import type { OwnProtection, RuleChange } from '../../vm/spec/spec-protection.ts'
+import { writeSpec } from '../../vm/spec/stored-spec.ts'
 
 type Logs = Pick<Context, 'agreement' | 'config'>
 

@@ -10,7 +10,7 @@ import { atHost } from '../../toolkit/forwarding.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { diskIn, GAP } from '../../vm/disk-slots.ts'
 import { type Plugs, plugsFor } from '../../vm/plugging.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**

@@ -11,11 +11,11 @@ import { isWitness, type SiteVm } from '../../state/site.ts'
 import { recordNamed, volumesOf } from '../../state/volumes.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { findPeer, isHostLost, nameOfPeer } from '../../toolkit/lookup.ts'
-import { isSynchronous } from '../../vm/protection.ts'
-import { siteRule } from '../../vm/site-rule.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import { isSynchronous } from '../../vm/protection/protection.ts'
+import { siteRule } from '../../vm/protection/site-rule.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 import type { Context } from './context.ts'
-import { ruleInForce } from '../../vm/rule-kinds.ts'
+import { ruleInForce } from '../../vm/protection/rule-kinds.ts'
 
 type Planned = Pick<SiteVm, 'host' | 'name' | 'spec' | 'wanted'>
 

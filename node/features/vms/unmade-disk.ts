@@ -7,7 +7,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { recordNamed } from '../../state/volumes.ts'
 import { diskIn, slotted } from '../../vm/disk-slots.ts'
 import { isContainer, isImageOf } from '../../vm/runtimes.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import type { Context } from './context.ts'
 
 export function findUnmadeDisk(

@@ -1,5 +1,5 @@
 /**
- * Serves the data that only a VM's host has: its cloud-init user data (node/vm/withheld-user-data.ts explains why), its
+ * Serves the data that only a VM's host has: its cloud-init user data (node/vm/user-data/withheld-user-data.ts explains why), its
  * UEFI variables and its TPM.
  */
 import { hash } from 'node:crypto'
@@ -7,8 +7,8 @@ import type { VmId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
-import { specOf } from '../../vm/stored-spec.ts'
-import { userDataIn } from '../../vm/withheld-user-data.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
+import { userDataIn } from '../../vm/user-data/withheld-user-data.ts'
 import type { Context, Handlers } from './context.ts'
 
 export const USER_DATA = {

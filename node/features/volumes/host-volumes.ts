@@ -48,7 +48,7 @@ import {
   volumesOf,
 } from '../../state/volumes.ts'
 import { diskIn, GAP, isGap, type SlottedDisk } from '../../vm/disk-slots.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import { volumeDisk } from '../../vm/volume-disks.ts'
 import { SalvageMarks } from './salvage-marks.ts'
 import { Shelf, type Shelved } from './shelf.ts'

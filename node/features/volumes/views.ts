@@ -18,7 +18,7 @@ import {
 } from '../../state/volumes.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { diskIn, MIB } from '../../vm/disk-slots.ts'
-import { specOf } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import { volumeDisk } from '../../vm/volume-disks.ts'
 import { isHostLost, nameOfPeer, type PeerName } from '../../toolkit/lookup.ts'
 import { failed, type Outcome, refuse } from '../../../protocols/outcome.ts'

@@ -10,8 +10,13 @@ import { hash } from 'node:crypto'
 import type { SiteFleetState } from '../../../protocols/fleets.ts'
 import type { JournalEntry } from '../../../storage/journal.ts'
 import type { EventParams } from '../../base/events/events.ts'
-import { RESULTS } from '../../state/fleet-judge.ts'
-import { candidateOf, type ListedRevision, type MeshFleet, newestNumber } from '../../state/mesh-fleets.ts'
+import { RESULTS } from '../../state/fleets/fleet-judge.ts'
+import {
+  candidateOf,
+  type ListedRevision,
+  type MeshFleet,
+  newestNumber,
+} from '../../state/fleets/mesh-fleets.ts'
 
 export type Span = {
   readonly traceId: string

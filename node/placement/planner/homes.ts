@@ -2,7 +2,7 @@
  * Pursues the goals `hosts` and `rules`: finds a host for each piece (a VM, or VMs that move together) that has none,
  * or may not stay on its host. A host is woken only if that helps.
  */
-import { spelled } from '../../../protocols/phrases.ts'
+import { spelled } from '../../../protocols/wording/phrases.ts'
 import type { Board } from './board.ts'
 import { byShape, fitMost } from './fit.ts'
 import { type Host, type Piece, placeOf, ranked, sum } from './pieces.ts'

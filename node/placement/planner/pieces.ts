@@ -2,7 +2,7 @@
  * Turns a snapshot of a site's hosts and VMs into the objects that the planner moves around, called pieces. VMs that
  * have to share a host become one piece.
  */
-import type { Words } from '../../../protocols/phrases.ts'
+import type { Words } from '../../../protocols/wording/phrases.ts'
 import type { HostState, Size, Snapshot, SnapshotHost, SnapshotVm, Tie } from './snapshot.ts'
 import type { Search, Work } from './work.ts'
 

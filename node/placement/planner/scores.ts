@@ -2,7 +2,7 @@
  * Rates a host as the destination of one piece (a VM, or VMs that move together), with either a refusal or a score in
  * points.
  */
-import type { Words } from '../../../protocols/phrases.ts'
+import type { Words } from '../../../protocols/wording/phrases.ts'
 import { CAPACITY } from '../../state/capacity.ts'
 import type { Board } from './board.ts'
 import type { Choices } from './fit.ts'

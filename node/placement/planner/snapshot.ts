@@ -2,7 +2,7 @@
  * The planner's input, a snapshot of a site: plain values, without a clock, a spec or a log. Hosts and VMs are referred
  * to by id.
  */
-import type { Words } from '../../../protocols/phrases.ts'
+import type { Words } from '../../../protocols/wording/phrases.ts'
 
 export type Size = { readonly cpus: number; readonly memoryMiB: number; readonly diskBytes: number }
 

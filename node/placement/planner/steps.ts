@@ -2,7 +2,7 @@
  * The types of the planner's results. Reasons are codes with names and numbers; `reasonText` makes the sentence where
  * it is shown.
  */
-import type { Words } from '../../../protocols/phrases.ts'
+import type { Words } from '../../../protocols/wording/phrases.ts'
 import type { Goal } from './policy.ts'
 import type { Load, Size } from './snapshot.ts'
 

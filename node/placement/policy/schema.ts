@@ -4,7 +4,7 @@
  */
 import { z } from 'zod'
 import { parseHours, parseRate } from '../../../protocols/rate/schedule.ts'
-import { parseSpan } from '../../vm/protection.ts'
+import { parseSpan } from '../../vm/protection/protection.ts'
 import { DEFAULT_POLICY } from '../planner/policy.ts'
 
 export const MODES = ['recommend', 'confirm', 'auto'] as const

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { NETWORK_RULES_MAX } from '../../../protocols/limits.ts'
 import { WIREGUARD_KEY } from '../../state/network-entries.ts'
-import { plainName } from '../../vm/spec-devices.ts'
+import { plainName } from '../../vm/spec/spec-devices.ts'
 import { networkView, ruleAction } from './networks.ts'
 import { flag, named, type Rows, typedName } from './row.ts'
 

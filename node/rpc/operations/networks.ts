@@ -1,7 +1,7 @@
 /** Operations on networks that span sites. */
 import { z } from 'zod'
 import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
-import { plainName } from '../../vm/spec-devices.ts'
+import { plainName } from '../../vm/spec/spec-devices.ts'
 import { flag, listOf, named, type Rows, typedName } from './row.ts'
 
 export const ruleAction = z.enum(['allow', 'deny'])

@@ -1,8 +1,8 @@
 /** Operations about the rules of VMs and the labels of hosts (operations.ts). */
 import { z } from 'zod'
 import { LABELS_MAX } from '../../../protocols/limits.ts'
-import { newSpec } from '../../vm/spec-checks.ts'
-import { label, storedSpec } from '../../vm/spec.ts'
+import { newSpec } from '../../vm/spec/spec-checks.ts'
+import { label, storedSpec } from '../../vm/spec/spec.ts'
 import { flag, named, onVm, type Rows } from './row.ts'
 import { causeView } from '../cause-view.ts'
 

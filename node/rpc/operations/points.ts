@@ -11,7 +11,7 @@ import { diskState } from '../../../protocols/disk-state.ts'
 import { epoch } from '../../../protocols/epoch.ts'
 import { origin, point, SNAPSHOT_NAME } from '../../../protocols/points.ts'
 import type { Shape } from '../../../protocols/shape.ts'
-import { protection } from '../../vm/spec-protection.ts'
+import { protection } from '../../vm/spec/spec-protection.ts'
 import { changesVm, flag, named, type Rows, startsJob, typedName, VM_ID, ruleDryRun } from './row.ts'
 
 /** Wraps a shape of protocols/ as a zod schema for use in a request. Fields that the shape does not know are dropped. */

@@ -1,7 +1,7 @@
 /** Operations on projects. */
 import { z } from 'zod'
 import { NAME_LENGTH_MAX, PROJECTS_MAX, QUOTA_MAX, USAGE_VMS_MAX } from '../../../protocols/limits.ts'
-import { plainName } from '../../vm/spec-devices.ts'
+import { plainName } from '../../vm/spec/spec-devices.ts'
 import { flag, listOf, named, type Rows } from './row.ts'
 
 /**

@@ -51,7 +51,7 @@ export const REPLICA_QUESTIONS = {
   },
   /**
    * Offers a recovery point as a replica, and is repeated until the point is stored. `keep` and `everyMs` have the same
-   * meaning as for `lifetimeMs` (node/vm/protection.ts).
+   * meaning as for `lifetimeMs` (node/vm/protection/protection.ts).
    */
   'replica.offer': {
     params: z.strictObject({

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { SITE_STATES, type SiteFleetState } from '../../../protocols/fleets.ts'
 import { HOLDERS_TRIED_MAX, REVISION_BYTES_MAX, REVISION_PART_BYTES } from '../../../protocols/limits.ts'
-import { CONTACTS } from '../../state/fleet-judge.ts'
+import { CONTACTS } from '../../state/fleets/fleet-judge.ts'
 import { flag, IMAGE_ID, listOf, named, type Rows, typedName } from './row.ts'
 import { causeView } from '../cause-view.ts'
 

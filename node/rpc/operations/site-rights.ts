@@ -1,6 +1,6 @@
 /** Operations on the rights of sites (operations.ts). */
 import { z } from 'zod'
-import { ROLES } from '../../state/rights.ts'
+import { ROLES } from '../../state/access/rights.ts'
 import { limitedView, unconfirmedView } from '../views.ts'
 import { flag, type Rows, typedName } from './row.ts'
 

@@ -5,7 +5,7 @@
 import { z } from 'zod'
 import { imageView } from '../views.ts'
 import { DISKS_MAX, IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
-import { placement } from '../../vm/spec-placement.ts'
+import { placement } from '../../vm/spec/spec-placement.ts'
 import { IMAGE_ID, named, nothing, type Rows, typedName } from './row.ts'
 import { VMS } from './vms.ts'
 

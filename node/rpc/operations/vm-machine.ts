@@ -1,6 +1,6 @@
 /** Operations that change a VM's spec, or tell what specs a host can run (operations.ts). */
 import { z } from 'zod'
-import { protectionInForce, ruleChange } from '../../vm/spec-protection.ts'
+import { protectionInForce, ruleChange } from '../../vm/spec/spec-protection.ts'
 import { withSite } from '../views.ts'
 import { awaited, changesVm, earlier, flag, named, nothing, type Rows, ruleDryRun, supposed } from './row.ts'
 

@@ -1,7 +1,7 @@
 /** Operations on VMs (operations.ts). */
 import { z } from 'zod'
 import { MOVES_AHEAD_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
-import { newSpec, vmSpec } from '../../vm/spec-checks.ts'
+import { newSpec, vmSpec } from '../../vm/spec/spec-checks.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
 import { interfaceName } from '../../base/config/interface-name.ts'
 import {
@@ -22,8 +22,8 @@ import {
   typedName,
   undrained,
 } from './row.ts'
-import { vmName } from '../../vm/spec.ts'
-import { protectionInForce } from '../../vm/spec-protection.ts'
+import { vmName } from '../../vm/spec/spec.ts'
+import { protectionInForce } from '../../vm/spec/spec-protection.ts'
 import { choiceView } from '../choice-view.ts'
 
 const unmadeDisk = z.object({

@@ -1,7 +1,7 @@
 /** Operations on volumes. */
 import { z } from 'zod'
 import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
-import { plainName } from '../../vm/spec-devices.ts'
+import { plainName } from '../../vm/spec/spec-devices.ts'
 import { flag, type Rows, typedName } from './row.ts'
 
 /** The most volumes in one answer of a peer. The answer must fit a message even with the longest mount paths. */

@@ -17,7 +17,7 @@ import {
   VOTERS_MAX,
 } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { Words } from '../../../protocols/phrases.ts'
+import type { Words } from '../../../protocols/wording/phrases.ts'
 import { boolean, list, optional, record, type RecordOf, since, text } from '../../../protocols/shape.ts'
 import { type At, meshRow } from '../commands.ts'
 import {
@@ -31,11 +31,11 @@ import {
   tokenTerms,
   wallMs,
 } from '../mesh.ts'
-import { exceedsSponsor } from '../operator-tokens.ts'
-import { ISSUER, itself, OPERATOR } from '../proposers.ts'
-import { rights } from '../rights.ts'
-import { foundsLimited, limitsOfNewSite } from '../site-rights.ts'
-import { sponsorOf } from '../sponsors.ts'
+import { exceedsSponsor } from '../access/operator-tokens.ts'
+import { ISSUER, itself, OPERATOR } from '../access/proposers.ts'
+import { rights } from '../access/rights.ts'
+import { foundsLimited, limitsOfNewSite } from '../access/site-rights.ts'
+import { sponsorOf } from '../access/sponsors.ts'
 import { removedSiteOf } from '../site-removal.ts'
 import { dropped, spareFields } from '../spares.ts'
 import { remove } from './peers.ts'

@@ -9,7 +9,7 @@ import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { ARMING, compareArmings } from '../../../protocols/pairs.ts'
 import { meshRow } from '../commands.ts'
 import { homeOf, type MeshState } from '../mesh.ts'
-import { HOME } from '../proposers.ts'
+import { HOME } from '../access/proposers.ts'
 import { generation, generationOf } from '../recovery.ts'
 
 export const ARMINGS = {

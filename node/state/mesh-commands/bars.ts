@@ -6,7 +6,7 @@ import { optional } from '../../../protocols/shape.ts'
 import { hasRoomForBar } from '../bars.ts'
 import { meshRow } from '../commands.ts'
 import { barText } from '../mesh.ts'
-import { HOME } from '../proposers.ts'
+import { HOME } from '../access/proposers.ts'
 
 export const BARS = {
   /** Records why a VM is barred from starting, or without `why` that its bar was lifted. The record outlasts the VM. */

@@ -1,5 +1,5 @@
 /**
- * Commands that publish a revision of a fleet and roll it out (../mesh-fleets.ts). Each is a compare-and-set.
+ * Commands that publish a revision of a fleet and roll it out (../fleets/mesh-fleets.ts). Each is a compare-and-set.
  *
  *   publish ─▶ candidate, wave 1 ──promote──▶ wave 2 … ──promote──▶ stable
  *                 ├──withdraw──▶ withdrawn
@@ -22,9 +22,9 @@ import {
   publishedFields,
   someSites,
   stableOf,
-} from '../mesh-fleets.ts'
-import { projectNamed } from '../projects.ts'
-import { OPERATOR } from '../proposers.ts'
+} from '../fleets/mesh-fleets.ts'
+import { projectNamed } from '../access/projects.ts'
+import { OPERATOR } from '../access/proposers.ts'
 import { generationOf } from '../recovery.ts'
 
 /**

@@ -19,15 +19,15 @@ import {
 import { peerId, siteId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { compareArmings } from '../../../protocols/pairs.ts'
-import { heard, type Words } from '../../../protocols/phrases.ts'
+import { heard, type Words } from '../../../protocols/wording/phrases.ts'
 import { boolean, optional, since, text } from '../../../protocols/shape.ts'
 import { withVmRecord } from '../../../protocols/vm-record.ts'
-import { withheldText } from '../../vm/withheld-user-data.ts'
+import { withheldText } from '../../vm/user-data/withheld-user-data.ts'
 import { meshRow } from '../commands.ts'
 import { noteFormerHome } from '../former-homes.ts'
 import { homeOf, type MeshMove, moveFields, pendingPower, recovered, takenEpoch } from '../mesh.ts'
 import { named, offered, staleOffer } from '../move-offers.ts'
-import { HOME, itself, OPERATOR } from '../proposers.ts'
+import { HOME, itself, OPERATOR } from '../access/proposers.ts'
 import { begun, generationOf, isUncertain } from '../recovery.ts'
 import { armedIn } from '../site-leases.ts'
 import { disks, specText, wanted } from '../vm-spec.ts'
@@ -252,7 +252,7 @@ export const MOVES = {
 
   /**
    * Removes the user data from the spec in the VM's newest move, once the VM's new host has stored that data
-   * (node/vm/withheld-user-data.ts).
+   * (node/vm/user-data/withheld-user-data.ts).
    */
   'vm-withhold': meshRow({ vm: vmId })({
     level: USER_DATA,

@@ -29,7 +29,7 @@ import {
   portsOf,
 } from '../network-entries.ts'
 import { blockOf, type MeshNetwork, networksOf } from '../networks.ts'
-import { OPERATOR } from '../proposers.ts'
+import { OPERATOR } from '../access/proposers.ts'
 
 const OF_OPERATOR = { level: NETWORKS, by: OPERATOR, uncommitted: 'applied' } as const
 

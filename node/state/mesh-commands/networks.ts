@@ -17,8 +17,8 @@ import {
   spareBlocks,
   unreported,
 } from '../networks.ts'
-import { projectNamed } from '../projects.ts'
-import { OPERATOR, type Proposer } from '../proposers.ts'
+import { projectNamed } from '../access/projects.ts'
+import { OPERATOR, type Proposer } from '../access/proposers.ts'
 import { generation, generationOf } from '../recovery.ts'
 
 const SITE: Proposer<{ site: string }> = { role: 'home', allows: ({ site }, from) => site === from.site }

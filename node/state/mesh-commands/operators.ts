@@ -9,10 +9,10 @@ import { failed, ok } from '../../../protocols/outcome.ts'
 import { basis, whyOutdated } from '../basis.ts'
 import { meshRow } from '../commands.ts'
 import { endsMs, secretHash, wallMs } from '../mesh.ts'
-import { confineTokens, exceedsSponsor } from '../operator-tokens.ts'
-import { ISSUER, OPERATOR } from '../proposers.ts'
-import { rights, withRights } from '../rights.ts'
-import { noteDeparture } from '../sponsors.ts'
+import { confineTokens, exceedsSponsor } from '../access/operator-tokens.ts'
+import { ISSUER, OPERATOR } from '../access/proposers.ts'
+import { rights, withRights } from '../access/rights.ts'
+import { noteDeparture } from '../access/sponsors.ts'
 
 export const OPERATOR_KEYS = {
   'operator-admit': meshRow({ tokenId: ulid, secretHash, nowMs: wallMs, operator: peerId, name })({

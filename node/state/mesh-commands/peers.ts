@@ -14,7 +14,7 @@ import {
   TRANSITIONS,
   WAYS_BACK,
 } from '../../../protocols/features.ts'
-import { givenUpFields, signers } from '../signers.ts'
+import { givenUpFields, signers } from '../access/signers.ts'
 import { peerId, siteId } from '../../../protocols/ids.ts'
 import { FORMER_SIGNERS_MS, REMOVED_MAX, SIGNERS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
@@ -31,9 +31,9 @@ import {
   without,
   sleep,
 } from '../mesh.ts'
-import { itself, OPERATOR } from '../proposers.ts'
+import { itself, OPERATOR } from '../access/proposers.ts'
 import { networksOf } from '../networks.ts'
-import { isKeyOf, noteDeparture, sponsorOf, withAdmitted } from '../sponsors.ts'
+import { isKeyOf, noteDeparture, sponsorOf, withAdmitted } from '../access/sponsors.ts'
 import { closeEntry } from './network-access.ts'
 import { cancelMovesFrom, refusesSiteRemoval } from '../site-removal.ts'
 

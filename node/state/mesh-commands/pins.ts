@@ -6,7 +6,7 @@ import { failed, ok } from '../../../protocols/outcome.ts'
 import { meshRow } from '../commands.ts'
 import { keeperFields, pinnedFields, pinsOf } from '../mesh-pins.ts'
 import { without } from '../mesh.ts'
-import { itself, OPERATOR } from '../proposers.ts'
+import { itself, OPERATOR } from '../access/proposers.ts'
 
 export const PIN_COMMANDS = {
   /** Pins an image, or changes its number of copies. `keepers` are the first keepers of a new pin. */

@@ -1,5 +1,5 @@
 /**
- * Commands that create, change and delete projects (../projects.ts). They replace the list of projects instead of
+ * Commands that create, change and delete projects (../access/projects.ts). They replace the list of projects instead of
  * changing it, so a dry run needs no deep copy.
  */
 import { FLEETS } from '../../../protocols/features.ts'
@@ -9,8 +9,8 @@ import { failed, ok } from '../../../protocols/outcome.ts'
 import { list, oneOf } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
 import type { MeshState } from '../mesh.ts'
-import { DEFAULT_PROJECT, projectFields, projectNamed, projectsOf, RESOURCES } from '../projects.ts'
-import { OPERATOR } from '../proposers.ts'
+import { DEFAULT_PROJECT, projectFields, projectNamed, projectsOf, RESOURCES } from '../access/projects.ts'
+import { OPERATOR } from '../access/proposers.ts'
 
 /** The most users of a project that a refused deletion names. */
 const NAMED_MAX = 8

@@ -5,7 +5,7 @@ import { QUEUE_LENGTH_MAX, QUEUED_KEPT, QUEUED_MAX, SITE_QUEUED_MAX } from '../.
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { meshRow } from '../commands.ts'
 import { type MeshState, peersOfSite } from '../mesh.ts'
-import { itself, OPERATOR, type Proposer } from '../proposers.ts'
+import { itself, OPERATOR, type Proposer } from '../access/proposers.ts'
 import { endFields, openIn, type Queued, queuedFields } from '../queue.ts'
 
 /** Allows only a peer of the site for which the queued command waits. */

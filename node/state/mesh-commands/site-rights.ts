@@ -1,4 +1,4 @@
-/** Commands that change what sites may do (../site-rights.ts). Without `site` they are about the sites that join later. */
+/** Commands that change what sites may do (../access/site-rights.ts). Without `site` they are about the sites that join later. */
 import { SITE_RIGHTS, WAYS_BACK } from '../../../protocols/features.ts'
 import { name, siteId, ulid } from '../../../protocols/ids.ts'
 import { SITE_GRANTS_MAX } from '../../../protocols/limits.ts'
@@ -7,11 +7,11 @@ import { boolean, type Of, oneOf, optional, record, tagged } from '../../../prot
 import { meshRow } from '../commands.ts'
 import { including, type MeshState } from '../mesh.ts'
 import { networksOf } from '../networks.ts'
-import { confineTokens } from '../operator-tokens.ts'
-import { OPERATOR } from '../proposers.ts'
-import { ALL_RIGHTS, ROLES } from '../rights.ts'
-import { isLimited, type Limits, limitsOfNewSite } from '../site-rights.ts'
-import { noteDeparture } from '../sponsors.ts'
+import { confineTokens } from '../access/operator-tokens.ts'
+import { OPERATOR } from '../access/proposers.ts'
+import { ALL_RIGHTS, ROLES } from '../access/rights.ts'
+import { isLimited, type Limits, limitsOfNewSite } from '../access/site-rights.ts'
+import { noteDeparture } from '../access/sponsors.ts'
 
 const grant = tagged({
   trust: record({}),

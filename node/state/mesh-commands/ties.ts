@@ -9,7 +9,7 @@ import { failed, ok } from '../../../protocols/outcome.ts'
 import { boolean } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
 import { homeOf, tiedFields } from '../mesh.ts'
-import { HOME } from '../proposers.ts'
+import { HOME } from '../access/proposers.ts'
 import { brokenAtSite } from '../ties.ts'
 
 export const TIES = {

@@ -5,8 +5,8 @@ import { VIEWER_TOKENS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { meshRow } from '../commands.ts'
 import { hasEnded, viewerTokenFields, wallMs } from '../mesh.ts'
-import { exceedsSponsor } from '../operator-tokens.ts'
-import { itself, OPERATOR } from '../proposers.ts'
+import { exceedsSponsor } from '../access/operator-tokens.ts'
+import { itself, OPERATOR } from '../access/proposers.ts'
 
 export const VIEWERS = {
   /**

@@ -1,11 +1,11 @@
 /**
  * Converts refusals and reasons into the form in which a group stores them. From the feature level CODED_REFUSALS on,
  * they are codes with parameters. Below it, they are the sentences of the first release, byte for byte. Displayed
- * sentences may change (protocols/phrases.ts), but stored sentences may not.
+ * sentences may change (protocols/wording/phrases.ts), but stored sentences may not.
  */
 import { CODED_REFUSALS } from '../../../protocols/features.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
-import { spelled, type Words } from '../../../protocols/phrases.ts'
+import { spelled, type Words } from '../../../protocols/wording/phrases.ts'
 
 /** Returns a state machine's answer in the form that a group of this feature level stores. */
 export const answeredAt = <T>(outcome: Outcome<T>, level: number): Outcome<T> =>

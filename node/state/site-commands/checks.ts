@@ -7,7 +7,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { failed, type Outcome } from '../../../protocols/outcome.ts'
-import type { Words } from '../../../protocols/phrases.ts'
+import type { Words } from '../../../protocols/wording/phrases.ts'
 import type { SiteState, SiteVm } from '../site.ts'
 
 export const noVm = (vm: VmId): Outcome<never> => failed({ code: 'NOT_FOUND', what: 'vm', name: vm })

@@ -1,5 +1,5 @@
 /**
- * The commands for a site's fleets (../site-fleets.ts). A VM and its member record in the fleet change in the same
+ * The commands for a site's fleets (../fleets/site-fleets.ts). A VM and its member record in the fleet change in the same
  * entry.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -14,13 +14,21 @@ import { boolean, type Of, optional, record, text } from '../../../protocols/sha
 import { noRoom } from '../capacity.ts'
 import { type At, siteRow } from '../commands.ts'
 import { missingDependency } from '../dependencies.ts'
-import { HOST, VOTER } from '../proposers.ts'
-import { fleetAt, fleetOfVm, fleetVersion, head, member, membershipIn, withMember } from '../site-fleets.ts'
+import { HOST, VOTER } from '../access/proposers.ts'
+import {
+  fleetAt,
+  fleetOfVm,
+  fleetVersion,
+  head,
+  member,
+  membershipIn,
+  withMember,
+} from '../fleets/site-fleets.ts'
 import { agreedMs, type SiteState, type SiteVm } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { specText, wanted } from '../vm-spec.ts'
 import { busy, hasEpoch, noVm, stale } from './checks.ts'
-import { overQuota } from '../quotas.ts'
+import { overQuota } from '../access/quotas.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { whyNotHeld } from '../volumes.ts'
 import { keepDevices } from '../devices.ts'

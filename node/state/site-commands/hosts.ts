@@ -1,13 +1,13 @@
 /** Commands about the hosts of a site, and the peers that keep its log. */
 import { PAIRS, PLACEMENT, SITE_COPIES, FLEETS } from '../../../protocols/features.ts'
-import { invitationFields } from '../signers.ts'
+import { invitationFields } from '../access/signers.ts'
 import { peerId } from '../../../protocols/ids.ts'
 import { LABELS_MAX, SITE_PEERS_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { COPIES } from '../../../protocols/roles/copies.ts'
 import { list, optional, text } from '../../../protocols/shape.ts'
 import { siteRow } from '../commands.ts'
-import { itself, OPERATOR, VOTER } from '../proposers.ts'
+import { itself, OPERATOR, VOTER } from '../access/proposers.ts'
 import { generation, heard } from '../recovery.ts'
 import { hostFields } from '../site.ts'
 

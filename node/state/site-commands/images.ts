@@ -10,7 +10,7 @@ import { IMAGE_VERSIONS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { boolean, optional, since } from '../../../protocols/shape.ts'
 import { siteRow } from '../commands.ts'
-import { OPERATOR } from '../proposers.ts'
+import { OPERATOR } from '../access/proposers.ts'
 import { imageName, imageVersion } from '../site.ts'
 
 export const IMAGES = {

@@ -5,7 +5,7 @@ import { JOB_KEPT_MS, PLAN_STEPS_KEPT } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { siteRow } from '../commands.ts'
 import { changeStep, endIfOver, type PlanDraft, planDraft, stepChange, wallMs } from '../plans.ts'
-import { OPERATOR, VOTER } from '../proposers.ts'
+import { OPERATOR, VOTER } from '../access/proposers.ts'
 import { generationOf } from '../recovery.ts'
 
 const sizeOf = ({ steps }: PlanDraft): number => Math.max(1, steps.length)

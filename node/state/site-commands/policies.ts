@@ -5,7 +5,7 @@ import { failed, ok } from '../../../protocols/outcome.ts'
 import { optional } from '../../../protocols/shape.ts'
 import { siteRow } from '../commands.ts'
 import { advice, policyFields } from '../policies.ts'
-import { OPERATOR, VOTER } from '../proposers.ts'
+import { OPERATOR, VOTER } from '../access/proposers.ts'
 import { basis, whyOutdated } from '../basis.ts'
 
 export const POLICY_COMMANDS = {

@@ -2,8 +2,8 @@
 import { FLEETS } from '../../../protocols/features.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { siteRow } from '../commands.ts'
-import { projects } from '../projects.ts'
-import { VOTER } from '../proposers.ts'
+import { projects } from '../access/projects.ts'
+import { VOTER } from '../access/proposers.ts'
 
 export const PROJECT_COPY = {
   'projects-copy': siteRow({ projects })({

@@ -5,7 +5,7 @@ import { QUEUED_KEPT } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { optional, since } from '../../../protocols/shape.ts'
 import { type AnyRow, type At, siteRow } from '../commands.ts'
-import { VOTER } from '../proposers.ts'
+import { VOTER } from '../access/proposers.ts'
 import { fault, isAsSeen, type Ticket, ticket, type Verdict, verdictOn, versionOf } from '../queue.ts'
 import type { SiteState } from '../site.ts'
 

@@ -6,7 +6,7 @@ import { boolean, integer, optional, record, text } from '../../../protocols/sha
 import { siteRow } from '../commands.ts'
 import { vmsNeeding } from '../inventory.ts'
 import { wallMs } from '../plans.ts'
-import { OPERATOR } from '../proposers.ts'
+import { OPERATOR } from '../access/proposers.ts'
 import type { SiteState } from '../site.ts'
 import {
   openJobs,

@@ -21,14 +21,14 @@ import { TOMBSTONES_MAX, HOST_DEVICES_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { boolean, optional, record, since, list } from '../../../protocols/shape.ts'
 import { withVmRecord } from '../../../protocols/vm-record.ts'
-import { withheldText } from '../../vm/withheld-user-data.ts'
+import { withheldText } from '../../vm/user-data/withheld-user-data.ts'
 import { noRoom } from '../capacity.ts'
 import { basis, whyOutdated } from '../basis.ts'
 import { siteRow } from '../commands.ts'
 import { missingDependency, renamedInDependents } from '../dependencies.ts'
-import { HOST, OPERATOR, VOTER } from '../proposers.ts'
+import { HOST, OPERATOR, VOTER } from '../access/proposers.ts'
 import { generationOf } from '../recovery.ts'
-import { fleetOfVm } from '../site-fleets.ts'
+import { fleetOfVm } from '../fleets/site-fleets.ts'
 import { agreedMs, deletedUnder, type SiteState, type SiteVm } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
@@ -36,7 +36,7 @@ import { beingDeleted, busy, full, hasEpoch, nameTaken, noVm, staleEpoch } from 
 import { origin } from '../../../protocols/points.ts'
 import { brokenAtHost } from '../ties.ts'
 import { release } from '../networks.ts'
-import { overQuota } from '../quotas.ts'
+import { overQuota } from '../access/quotas.ts'
 import { loseVolumes, whyNotHeld } from '../volumes.ts'
 import { keepDevices, setReleasing } from '../devices.ts'
 import { leaveVolumesToStandby } from '../inventory.ts'
@@ -194,7 +194,7 @@ export const VMS = {
     },
   }),
 
-  /** Removes the user data from a VM's spec, once the VM's host has stored that data (node/vm/withheld-user-data.ts). */
+  /** Removes the user data from a VM's spec, once the VM's host has stored that data (node/vm/user-data/withheld-user-data.ts). */
   'vm-withhold': siteRow({ vm: vmId })({
     level: USER_DATA,
     by: HOST,

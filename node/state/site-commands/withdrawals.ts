@@ -9,7 +9,7 @@ import { WITHDRAWALS_KEPT } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { type AnyRow, type At, siteRow } from '../commands.ts'
 import { reservedFor } from '../networks.ts'
-import { OPERATOR } from '../proposers.ts'
+import { OPERATOR } from '../access/proposers.ts'
 import { generationOf } from '../recovery.ts'
 import type { SiteState } from '../site.ts'
 

@@ -1,7 +1,7 @@
 /** Builds the parts of a container's spec from the keys of a Compose service (compose.ts). */
 import { FORWARDS_MAX } from '../../../protocols/limits.ts'
-import { shellLine } from '../../../protocols/shell-quoting.ts'
-import { variablesIn } from '../env-file.ts'
+import { shellLine } from '../../../protocols/wording/shell-quoting.ts'
+import { variablesIn } from '../containers/env-file.ts'
 import { HEALTH_SETTINGS, isAllowed } from '../health.ts'
 import { readEnvFile, secondsIn, type Variables, wordsIn } from './compose-text.ts'
 import { forCommand, forShell, type Passwords, SECRET_NAME, URL_WITH_LOGIN } from './compose-passwords.ts'

@@ -11,7 +11,7 @@ import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import type { Mounted } from './compose-mounts.ts'
 import type { Project, TextFile } from './compose-service.ts'
 import { type Keys, nameFor } from './foreign-vm.ts'
-import { takesNoMount } from '../container-spec.ts'
+import { takesNoMount } from '../containers/container-spec.ts'
 
 /** The most bytes of all inline files in one spec. The spec's other keys need the rest. */
 export const TEXT_BYTES_MAX = SPEC_BYTES_MAX / 2

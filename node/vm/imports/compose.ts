@@ -4,7 +4,7 @@
  * under its service name.
  */
 import { crc32 } from 'node:zlib'
-import { shellLine } from '../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../protocols/wording/shell-quoting.ts'
 import type { YamlDocument } from '../../base/config/yaml.ts'
 import {
   cardsOf,

@@ -10,9 +10,9 @@ import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
 import type { ImageFormat } from '../../../storage/images/image-reader.ts'
 import { checkValue } from '../../base/config/yaml.ts'
 import { NOT_UTF8, UNDECODED } from '../../base/decode-text.ts'
-import type { BUSES, CARD_MODELS } from '../spec-options.ts'
-import { newSpec } from '../spec-checks.ts'
-import type { NewSpec } from '../spec.ts'
+import type { BUSES, CARD_MODELS } from '../spec/spec-options.ts'
+import { newSpec } from '../spec/spec-checks.ts'
+import type { NewSpec } from '../spec/spec.ts'
 
 export const MIB = 1024 ** 2
 

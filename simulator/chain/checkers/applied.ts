@@ -3,7 +3,7 @@
  * reached the grant (the host's stored record of its right to run the VM) stays in effect until another command changes
  * the same property.
  */
-import { specOf } from '../../../node/vm/stored-spec.ts'
+import { specOf } from '../../../node/vm/spec/stored-spec.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Grant } from '../../../storage/records.ts'
 import type { SimHost } from '../../host.ts'

@@ -1,8 +1,8 @@
 /** Finds, from the simulator's ground truth, the VMs that do not run as wanted or are not protected as their spec asks. */
 import { drillName } from '../../../node/features/backups/drill.ts'
 import type { ProblemView } from '../../../node/rpc/views.ts'
-import { stableOf } from '../../../node/state/mesh-fleets.ts'
-import { parseSpan } from '../../../node/vm/protection.ts'
+import { stableOf } from '../../../node/state/fleets/mesh-fleets.ts'
+import { parseSpan } from '../../../node/vm/protection/protection.ts'
 import type { SimHost } from '../../host.ts'
 import type { Orders } from '../orders.ts'
 import { FLEET, type Shops, type Vm } from '../shops.ts'

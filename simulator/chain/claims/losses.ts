@@ -4,7 +4,7 @@
  */
 import type { VmView } from '../../../node/rpc/views.ts'
 import { siteGroupOf } from '../../../node/state/genesis.ts'
-import type { Loss } from '../../../node/vm/loss.ts'
+import type { Loss } from '../../../node/vm/protection/loss.ts'
 import type { SimHost } from '../../host.ts'
 import type { Chain } from '../chain.ts'
 import { isDrill } from '../checkers/changes.ts'

@@ -13,8 +13,8 @@ import {
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { multiaddr } from '@multiformats/multiaddr'
 import { stack } from '../../../protocols/libp2p/stack.ts'
-import { HANDSHAKE_ROUND_TRIPS } from '../../../simulator/connection.ts'
-import type { Links, Port } from '../../../simulator/links.ts'
+import { HANDSHAKE_ROUND_TRIPS } from '../../../simulator/network/connection.ts'
+import type { Links, Port } from '../../../simulator/network/links.ts'
 import type { World } from '../../../simulator/world.ts'
 import { type Carry, streamPair } from './stream.ts'
 

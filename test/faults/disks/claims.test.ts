@@ -1,6 +1,6 @@
 /** The lab's checker of claims passes a true claim of each kind, and finds a false one. */
 import test from 'ava'
-import type { Loss } from '../../../node/vm/loss.ts'
+import type { Loss } from '../../../node/vm/protection/loss.ts'
 import { whyDrainIsFalse, whyDryRunIsFalse, whyLossIsFalse, whyNotWell, whySettingsDiffer } from './claims.ts'
 import { History } from './history.ts'
 import { apply, type Disks, MIB, type Order } from './sectors.ts'

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { VmView } from '../../../node/rpc/views.ts'
-import type { Loss } from '../../../node/vm/loss.ts'
+import type { Loss } from '../../../node/vm/protection/loss.ts'
 import { isBounded } from '../../../simulator/chain/claims/losses.ts'
 import { type History, whyWrong } from './history.ts'
 import type { Disks } from './sectors.ts'

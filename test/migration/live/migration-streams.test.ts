@@ -9,7 +9,7 @@ import { type Codecs, openMigrationStreams } from '../../../migration/live/migra
 import type { MigrationStreams } from '../../../migration/live/migration-stream.ts'
 import { SimBlockLists, SimBlockWork } from '../../../simulator/blocks.ts'
 import { SimChunkStore, SimManifestStore } from '../../../simulator/chunk-store.ts'
-import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network.ts'
+import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network/network.ts'
 import { World } from '../../../simulator/world.ts'
 import { chunkAt } from '../../../storage/images/manifest.ts'
 import { unpackChunk } from '../../../storage/images/stored-content.ts'

@@ -1,7 +1,7 @@
 /** A thousand VMs on one host: no look at all of them holds up the peer, which answers others and votes meanwhile. */
 import test from 'ava'
 import type { VmView } from '../../../node/rpc/views.ts'
-import { specOf } from '../../../node/vm/stored-spec.ts'
+import { specOf } from '../../../node/vm/spec/stored-spec.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { durationMs, parseDuration } from '../../../node/base/duration.ts'
-import { parseKeep, parseSpan, storedSpan, whyMisread } from '../../../node/vm/protection.ts'
+import { parseKeep, parseSpan, storedSpan, whyMisread } from '../../../node/vm/protection/protection.ts'
 
 const DAY_MS = 86_400_000
 

@@ -1,6 +1,6 @@
 /** Commands that read a rule, change it and write it back, typed at several peers at the same moment. */
 import test from 'ava'
-import { whyMisread } from '../../../node/vm/protection.ts'
+import { whyMisread } from '../../../node/vm/protection/protection.ts'
 import { simulated } from '../../pairs/simulated.ts'
 
 test('changes of a list or a rule all count', (t) =>

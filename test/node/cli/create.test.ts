@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import test from 'ava'
 import { runCli } from '../../../node/cli/program.ts'
-import { WITHHELD } from '../../../node/vm/withheld-user-data.ts'
+import { WITHHELD } from '../../../node/vm/user-data/withheld-user-data.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { fakeIo, jobView, served, spec, type, vmView } from './support.ts'
 

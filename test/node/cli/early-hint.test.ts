@@ -1,6 +1,6 @@
 /** The hint at `--early` for a start that may wait long for its disks. */
 import test from 'ava'
-import { hintAtEarly } from '../../../node/cli/commands/early-flag.ts'
+import { hintAtEarly } from '../../../node/cli/commands/vms/early-flag.ts'
 import type { Session } from '../../../node/cli/session.ts'
 
 const GIB = 1024 ** 3

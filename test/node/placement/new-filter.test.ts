@@ -2,7 +2,7 @@
 import test from 'ava'
 import { FILTERS } from '../../../node/placement/filters.ts'
 import { SITE } from '../../../node/state/site-machine.ts'
-import { specOf } from '../../../node/vm/stored-spec.ts'
+import { specOf } from '../../../node/vm/spec/stored-spec.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'

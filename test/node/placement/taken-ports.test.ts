@@ -1,7 +1,7 @@
 import test from 'ava'
 import { explained } from '../../../node/drivers/qemu/start-messages.ts'
-import { vmSpec } from '../../../node/vm/spec-checks.ts'
-import { writeSpec } from '../../../node/vm/stored-spec.ts'
+import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
+import { writeSpec } from '../../../node/vm/spec/stored-spec.ts'
 import { whyPortTaken } from '../../../node/placement/taken-ports.ts'
 
 const forwarding = (id: string, ...forwards: string[]) => ({

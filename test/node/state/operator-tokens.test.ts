@@ -2,7 +2,7 @@
 import test from 'ava'
 import { emptyMesh, type MeshState, siteNamed } from '../../../node/state/mesh.ts'
 import { applyMesh, type MeshCommand } from '../../../node/state/mesh-machine.ts'
-import type { Rights } from '../../../node/state/rights.ts'
+import type { Rights } from '../../../node/state/access/rights.ts'
 import { SAFE_DEFAULTS } from '../../../protocols/features.ts'
 
 const ulid = (n: number): string => `01J${String(n).padStart(23, '0')}`

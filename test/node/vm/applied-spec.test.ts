@@ -1,6 +1,6 @@
 import test from 'ava'
-import { appliedOf, compareSpecs, keepingMacs } from '../../../node/vm/applied-spec.ts'
-import { vmSpec } from '../../../node/vm/spec-checks.ts'
+import { appliedOf, compareSpecs, keepingMacs } from '../../../node/vm/spec/applied-spec.ts'
+import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
 
 const MAC = '52:54:12:34:56:78'
 const specWith = (nic: object) =>

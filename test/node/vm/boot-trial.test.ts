@@ -1,6 +1,6 @@
 /** When a guest counts as booted, and what its last words on a console mean. */
 import test from 'ava'
-import { deadEndIn } from '../../../node/drivers/qemu/signs-of-life.ts'
+import { deadEndIn } from '../../../node/drivers/qemu/agent/signs-of-life.ts'
 import { type BootTrial, judgeBoot, type Life, withChecks } from '../../../node/vm/boot-trial.ts'
 
 const LOOKS: Readonly<Record<string, Omit<Life, 'boot'>>> = {

@@ -1,7 +1,7 @@
 /** Which keys of a spec may change, and when the guest gets them. */
 import test from 'ava'
-import { changedKeys, changeSpec } from '../../../node/vm/changed-spec.ts'
-import { vmSpec } from '../../../node/vm/spec-checks.ts'
+import { changedKeys, changeSpec } from '../../../node/vm/spec/changed-spec.ts'
+import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
 
 const spec = vmSpec.parse({
   name: 'web',

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { defaultUserData, defaultUserIn } from '../../../node/vm/cloud-defaults.ts'
+import { defaultUserData, defaultUserIn } from '../../../node/vm/user-data/cloud-defaults.ts'
 
 const userData = defaultUserData('debian', 'secret')
 const scratch = mkdtempSync(join(tmpdir(), 'godwit-agent-'))

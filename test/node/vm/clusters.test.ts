@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import test from 'ava'
 import { place } from '../../../node/placement/place.ts'
-import { spelled } from '../../../protocols/phrases.ts'
+import { spelled } from '../../../protocols/wording/phrases.ts'
 import { parseCluster } from './cluster-text.ts'
 
 const folder = new URL('../../fixtures/clusters/', import.meta.url)

@@ -1,16 +1,16 @@
 /** Containers in a simulated mesh. One counts on its first volume, or else on the disk of its changes. */
 import test from 'ava'
-import { fleetAt } from '../../../node/state/site-fleets.ts'
-import { envFileFault, variablesIn } from '../../../node/vm/env-file.ts'
-import { fillSecrets } from '../../../node/vm/secret-filling.ts'
-import { newSpec } from '../../../node/vm/spec-checks.ts'
-import { specOf } from '../../../node/vm/stored-spec.ts'
+import { fleetAt } from '../../../node/state/fleets/site-fleets.ts'
+import { envFileFault, variablesIn } from '../../../node/vm/containers/env-file.ts'
+import { fillSecrets } from '../../../node/vm/user-data/secret-filling.ts'
+import { newSpec } from '../../../node/vm/spec/spec-checks.ts'
+import { specOf } from '../../../node/vm/spec/stored-spec.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { publish } from '../features/fleets/publish.ts'
 import { Mesh } from '../mesh.ts'
 import { withImageKeys } from '../../../node/vm/mountable.ts'
-import { compareSpecs } from '../../../node/vm/applied-spec.ts'
+import { compareSpecs } from '../../../node/vm/spec/applied-spec.ts'
 
 const DATA = { volume: 'data', mount: '/data', sizeMiB: 1 }
 const disksWith = (image: string, ...more: object[]) => [{ image }, { sizeMiB: 1 }, ...more]

@@ -1,10 +1,10 @@
 /** An isolated clone gets nothing that its host or site has under a name. */
 import test from 'ava'
-import { foldersOf } from '../../../node/vm/container-folders.ts'
-import { copiedSpec } from '../../../node/vm/copied-spec.ts'
+import { foldersOf } from '../../../node/vm/containers/container-folders.ts'
+import { copiedSpec } from '../../../node/vm/spec/copied-spec.ts'
 import { changesFor } from '../../../node/vm/disk-slots.ts'
-import { vmSpec } from '../../../node/vm/spec-checks.ts'
-import { storedSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
+import { storedSpec } from '../../../node/vm/spec/spec.ts'
 
 const FOREIGN = 'f'.repeat(64)
 const OWN = { image: 'a'.repeat(64), bytes: 2048 }

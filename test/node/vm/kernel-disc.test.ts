@@ -1,9 +1,9 @@
 import test from 'ava'
 import { kernelImageOf, kernelIn } from '../../../node/drivers/qemu/small-vm/kernel-image.ts'
-import { compareSpecs } from '../../../node/vm/applied-spec.ts'
+import { compareSpecs } from '../../../node/vm/spec/applied-spec.ts'
 import { keepingKernel, withKernel } from '../../../node/vm/kernel-disc.ts'
-import { vmSpec } from '../../../node/vm/spec-checks.ts'
-import type { VmSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
+import type { VmSpec } from '../../../node/vm/spec/spec.ts'
 
 const IMAGE = { image: 'app' }
 const CHANGES = { sizeMiB: 64 }

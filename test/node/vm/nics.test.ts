@@ -1,11 +1,11 @@
 /** The text of a NIC, and what the other NICs of a VM keep when one is removed. */
 import test from 'ava'
-import { nicOf } from '../../../node/cli/commands/nic-flag.ts'
+import { nicOf } from '../../../node/cli/commands/vms/nic-flag.ts'
 import { macOf } from '../../../node/vm/mac.ts'
 import { nicText } from '../../../node/vm/nic-text.ts'
-import { nic as nicSchema } from '../../../node/vm/spec-devices.ts'
-import type { VmSpec } from '../../../node/vm/spec.ts'
-import { specOf } from '../../../node/vm/stored-spec.ts'
+import { nic as nicSchema } from '../../../node/vm/spec/spec-devices.ts'
+import type { VmSpec } from '../../../node/vm/spec/spec.ts'
+import { specOf } from '../../../node/vm/spec/stored-spec.ts'
 import { simulated } from '../../pairs/simulated.ts'
 
 const NICS: VmSpec['nics'] = [

@@ -1,7 +1,7 @@
 import test from 'ava'
 import { clausesIn, exclusive, isMet, parseClause } from '../../../node/vm/clauses.ts'
 import { contradiction, type Rules } from '../../../node/vm/placement-rules.ts'
-import { parseSpec } from '../../../node/vm/spec-text.ts'
+import { parseSpec } from '../../../node/vm/spec/spec-text.ts'
 
 test('a clause is met by one value, and not by another', (t) => {
   const rows: [string, string | undefined, string | undefined][] = [

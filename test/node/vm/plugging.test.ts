@@ -2,8 +2,8 @@
 import test from 'ava'
 import { GAP, MIB } from '../../../node/vm/disk-slots.ts'
 import { type Plugs, plugsFor } from '../../../node/vm/plugging.ts'
-import type { VmSpec } from '../../../node/vm/spec.ts'
-import { vmSpec } from '../../../node/vm/spec-checks.ts'
+import type { VmSpec } from '../../../node/vm/spec/spec.ts'
+import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
 
 const [system, disc, other] = ['a', 'b', 'c'].map((digit) => ({ image: digit.repeat(64), bytes: MIB }))
 const first = { slot: 0, image: 'system' }

@@ -1,6 +1,6 @@
 /** What a change of a rule takes away. */
 import test from 'ava'
-import { lossesOfFailover, lossesOfRule } from '../../../node/vm/protection-losses.ts'
+import { lossesOfFailover, lossesOfRule } from '../../../node/vm/protection/protection-losses.ts'
 
 test('a retention is shorter if any point would go sooner', (t) => {
   const isShorter = (before: string | undefined, keep: string | undefined): boolean =>

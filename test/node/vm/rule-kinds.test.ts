@@ -1,15 +1,15 @@
 /** How a VM's protection rule is combined with its site's, and how commands change one kind of it. */
 import test from 'ava'
-import { merge } from '../../../node/vm/changed-spec.ts'
-import { specChangesFor } from '../../../node/vm/rule-changes.ts'
-import { KINDS } from '../../../node/vm/protection.ts'
-import { type Kind, missedKinds, partsOf, ruleInForce } from '../../../node/vm/rule-kinds.ts'
+import { merge } from '../../../node/vm/spec/changed-spec.ts'
+import { specChangesFor } from '../../../node/vm/protection/rule-changes.ts'
+import { KINDS } from '../../../node/vm/protection/protection.ts'
+import { type Kind, missedKinds, partsOf, ruleInForce } from '../../../node/vm/protection/rule-kinds.ts'
 import {
   type OwnProtection,
   ownProtection,
   type Protection,
   type RuleChange,
-} from '../../../node/vm/spec-protection.ts'
+} from '../../../node/vm/spec/spec-protection.ts'
 
 const isNear = (target: string): boolean => target === 'heron'
 const nightly = (to: string) => ({ to, via: 'harbour/quay', every: '1d' })

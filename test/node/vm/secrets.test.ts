@@ -2,9 +2,14 @@
 import { hash, randomBytes } from 'node:crypto'
 import test from 'ava'
 import { parse } from 'yaml'
-import { publicKeyOf, seal, sealedAlsoFor, unseal, whyTooLong } from '../../../node/vm/envelope.ts'
-import { escapeSecrets, secretNamesIn, splitSealed, withSealed } from '../../../node/vm/sealed-user-data.ts'
-import { fillSecrets } from '../../../node/vm/secret-filling.ts'
+import { publicKeyOf, seal, sealedAlsoFor, unseal, whyTooLong } from '../../../node/vm/user-data/envelope.ts'
+import {
+  escapeSecrets,
+  secretNamesIn,
+  splitSealed,
+  withSealed,
+} from '../../../node/vm/user-data/sealed-user-data.ts'
+import { fillSecrets } from '../../../node/vm/user-data/secret-filling.ts'
 import { SEALED_HOSTS_MAX, USER_DATA_LENGTH_MAX } from '../../../protocols/limits.ts'
 
 const VALUE = `"it's": [a, b] # \\n $& \${secret.pay}\n- x\r\n\t\u0085\u2028\0 ü😀 `

@@ -1,6 +1,6 @@
 /** Adds a row of each kind to the spec's options before the schema is built, as a developer would, and follows the keys. */
 import test from 'ava'
-import { SPEC_OPTIONS, type SpecOption } from '../../../node/vm/spec-options.ts'
+import { SPEC_OPTIONS, type SpecOption } from '../../../node/vm/spec/spec-options.ts'
 
 const words = { description: 'for the test', summary: 'for the test' }
 Object.assign(SPEC_OPTIONS, {

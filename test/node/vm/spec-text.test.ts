@@ -1,9 +1,9 @@
 import test from 'ava'
 import { stringify } from 'yaml'
-import { parseSpec } from '../../../node/vm/spec-text.ts'
-import { vmSpec } from '../../../node/vm/spec-checks.ts'
+import { parseSpec } from '../../../node/vm/spec/spec-text.ts'
+import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
-import { spelled } from '../../../protocols/phrases.ts'
+import { spelled } from '../../../protocols/wording/phrases.ts'
 import { fc, testProp } from '../../properties.ts'
 
 const base = 'name: till\ndisks: [{image: debian}]\n'

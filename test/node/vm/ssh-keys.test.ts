@@ -1,7 +1,7 @@
 /** Keys of SSH in user data. */
 import test from 'ava'
 import { parse } from 'yaml'
-import { keysIn, withSshKeys } from '../../../node/vm/ssh-keys.ts'
+import { keysIn, withSshKeys } from '../../../node/vm/user-data/ssh-keys.ts'
 
 const KEY = 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl zoë: #1'
 

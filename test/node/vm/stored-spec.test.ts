@@ -2,9 +2,9 @@
 import test from 'ava'
 import { z } from 'zod'
 import { omitDefaults } from '../../../node/vm/defaults.ts'
-import { vmSpec } from '../../../node/vm/spec-checks.ts'
-import { storedSpec } from '../../../node/vm/spec.ts'
-import { specOf, unsupportedIn, writeSpec } from '../../../node/vm/stored-spec.ts'
+import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
+import { storedSpec } from '../../../node/vm/spec/spec.ts'
+import { specOf, unsupportedIn, writeSpec } from '../../../node/vm/spec/stored-spec.ts'
 
 const written = {
   name: 'web',

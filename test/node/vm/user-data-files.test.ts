@@ -2,7 +2,7 @@ import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { openUserData } from '../../../node/vm/user-data-files.ts'
+import { openUserData } from '../../../node/vm/user-data/user-data-files.ts'
 import type { Done, Outcome } from '../../../protocols/outcome.ts'
 
 const VM = 'abcdefgh-01JQ0000000000000000000000'

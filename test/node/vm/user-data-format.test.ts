@@ -1,7 +1,7 @@
 import test from 'ava'
-import { cloudConfigFault } from '../../../node/vm/cloud-config.ts'
-import { userDataFor } from '../../../node/vm/user-data-format.ts'
-import { WITHHELD } from '../../../node/vm/withheld-user-data.ts'
+import { cloudConfigFault } from '../../../node/vm/user-data/cloud-config.ts'
+import { userDataFor } from '../../../node/vm/user-data/user-data-format.ts'
+import { WITHHELD } from '../../../node/vm/user-data/withheld-user-data.ts'
 
 const read: [what: string, written: string, text: string][] = [
   ['cloud-config', '#cloud-config\nusers: []\n', '#cloud-config\nusers: []\n'],

@@ -1,11 +1,11 @@
 /** Volumes in specs: the flag, changes of the list of disks, and which of them a host may mount. */
 import test from 'ava'
-import { volumeOf } from '../../../node/cli/commands/volume-flag.ts'
+import { volumeOf } from '../../../node/cli/commands/vms/volume-flag.ts'
 import { changeDisks } from '../../../node/vm/changed-disks.ts'
 import { GAP, MIB } from '../../../node/vm/disk-slots.ts'
 import { withMarks } from '../../../node/vm/mountable.ts'
-import { vmSpec } from '../../../node/vm/spec-checks.ts'
-import type { VmSpec } from '../../../node/vm/spec.ts'
+import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
+import type { VmSpec } from '../../../node/vm/spec/spec.ts'
 import { type FreeVolume, withOwnVolumes } from '../../../node/vm/volume-disks.ts'
 
 const content = { image: 'a'.repeat(64), bytes: 8 * MIB }

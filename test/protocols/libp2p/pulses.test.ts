@@ -4,7 +4,7 @@ import { Pulses } from '../../../protocols/libp2p/pulses.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PULSE } from '../../../protocols/rate/messages.ts'
 import type { Channel } from '../../../protocols/transport.ts'
-import { SimNetwork, type SimPeer } from '../../../simulator/network.ts'
+import { SimNetwork, type SimPeer } from '../../../simulator/network/network.ts'
 import { World } from '../../../simulator/world.ts'
 
 const SETTLE_MS = 1_000

@@ -5,7 +5,7 @@ import type { StreamFrame } from '../../../protocols/migration-stream/messages.t
 import { StreamReceiver } from '../../../protocols/migration-stream/receiver.ts'
 import { StreamSender } from '../../../protocols/migration-stream/sender.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network.ts'
+import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network/network.ts'
 import { World } from '../../../simulator/world.ts'
 import { LONG, seedsUpTo } from '../../tier.ts'
 

@@ -1,7 +1,7 @@
 /** The rules for the images of containers. test/drills/container-images.test.ts runs the programs. */
 import test from 'ava'
-import { processOf } from '../../../node/vm/container-process.ts'
-import type { VmSpec } from '../../../node/vm/spec.ts'
+import { processOf } from '../../../node/vm/containers/container-process.ts'
+import type { VmSpec } from '../../../node/vm/spec/spec.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { EntryCheck, holdsContainer } from '../../../storage/images/container-archives.ts'
 import {

@@ -3,16 +3,16 @@
  * recognise a false one. The functions are pure.
  */
 import type { PeerId } from '../../../../protocols/ids.ts'
-import { many } from '../../../../protocols/plural.ts'
+import { many } from '../../../../protocols/wording/plural.ts'
 import { digestOf } from '../../../../protocols/signatures.ts'
 import { newestFirst } from '../../../../protocols/raft/newest-log.ts'
 import { listed } from '../../../base/text.ts'
-import { fleetsOf } from '../../../state/mesh-fleets.ts'
+import { fleetsOf } from '../../../state/fleets/mesh-fleets.ts'
 import { type MeshState, peersOfSite } from '../../../state/mesh.ts'
 import { networksOf } from '../../../state/networks.ts'
 import { fullName, nameOrId } from '../../../state/peer-names.ts'
-import { ALL_RIGHTS, describeRights } from '../../../state/rights.ts'
-import type { Limits } from '../../../state/site-rights.ts'
+import { ALL_RIGHTS, describeRights } from '../../../state/access/rights.ts'
+import type { Limits } from '../../../state/access/site-rights.ts'
 import type { Version } from './caller-logs.ts'
 
 /** A version of the mesh's log that was not chosen. `has` and `lacks` are the facts in which it differs. */

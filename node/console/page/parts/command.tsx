@@ -2,7 +2,7 @@
 import { Check, Copy } from 'lucide-preact'
 import { Fragment } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { shellLine } from '../../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../../protocols/wording/shell-quoting.ts'
 import { type Order, wordsOf } from '../../model/orders.ts'
 import { setup } from '../state/mesh.ts'
 import { LOST, type Run } from '../state/runs.ts'

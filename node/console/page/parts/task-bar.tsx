@@ -1,7 +1,7 @@
 /** The bar at the foot of every page. It shows the newest command, and opens into the list of all recent commands. */
 import { ChevronDown, ChevronUp, Terminal } from 'lucide-preact'
 import { useState } from 'preact/hooks'
-import { shellLine } from '../../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../../protocols/wording/shell-quoting.ts'
 import { tasks } from '../state/runs.ts'
 import { Progress, ShellLines } from './command.tsx'
 import { Sign } from './layout.tsx'

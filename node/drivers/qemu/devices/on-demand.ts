@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs'
 import type { Abilities } from '../../../../protocols/telemetry/messages.ts'
-import type { VmSpec } from '../../../vm/spec.ts'
+import type { VmSpec } from '../../../vm/spec/spec.ts'
 import type { MachineFolder } from '../../common/machine-folder.ts'
 import type { QemuMachine } from '../machine.ts'
 import { CLAIM_FILE, type DeviceOptions, type Passed, type Running } from './terms.ts'

@@ -6,7 +6,7 @@
  *   held/                      the chunk store's links to files of this folder (storage/files/in-place/held-files.ts)
  *   id                         tells this folder from another one at its path (folder/folder-id.ts)
  *   bases/<image>.raw          deleted with the last overlay that is based on it
- *   vms/<vm>/disk<n>.qcow2     the disks of a VM, with disks.json, its UEFI variables and its TPM (../firmware-files.ts)
+ *   vms/<vm>/disk<n>.qcow2     the disks of a VM, with disks.json, its UEFI variables and its TPM (../firmware/firmware-files.ts)
  *   kept/<vm>.<label>/         a kept copy, with the same files
  *   copies/<vm>.<n>/           a synchronous copy of a VM of another host, with the same files (../pairing/copies.ts)
  *
@@ -46,7 +46,7 @@ import {
   remove,
   writeLabels,
 } from './folder/vm-disks.ts'
-import { checkTpm, variablesIn } from '../firmware-files.ts'
+import { checkTpm, variablesIn } from '../firmware/firmware-files.ts'
 import type { DiskFile } from '../machine.ts'
 import { outgrownBy } from './files/layers.ts'
 import { diskPath, usedBytes } from './files/overlays.ts'

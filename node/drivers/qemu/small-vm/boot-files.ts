@@ -11,7 +11,7 @@ import {
   SETTINGS_BYTES,
 } from '../../../../storage/images/container-settings.ts'
 import type { NbdExport } from '../../../../storage/nbd/client.ts'
-import { processOf } from '../../../vm/container-process.ts'
+import { processOf } from '../../../vm/containers/container-process.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
 import { isDisc, kernelName } from '../../../vm/kernel-disc.ts'
 import { IMAGE_SLOT } from '../../../vm/runtimes.ts'

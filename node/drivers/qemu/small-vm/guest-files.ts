@@ -3,10 +3,10 @@
  * read. The code is pure.
  */
 import { posix } from 'node:path'
-import { shellQuoted } from '../../../../protocols/shell-quoting.ts'
-import type { ContainerProcess } from '../../../vm/container-process.ts'
+import { shellQuoted } from '../../../../protocols/wording/shell-quoting.ts'
+import type { ContainerProcess } from '../../../vm/containers/container-process.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
-import type { VmSpec } from '../../../vm/spec.ts'
+import type { VmSpec } from '../../../vm/spec/spec.ts'
 import { VM_DEVICES_MAX } from '../../../../protocols/limits.ts'
 import { renamesFolders } from '../../../vm/runtimes.ts'
 

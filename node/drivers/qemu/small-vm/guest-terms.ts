@@ -1,7 +1,7 @@
 /** Holds the QEMU driver's special cases for a container with `isolation: vm`. The guest's side is init.sh. */
 import { isSmallVm } from '../../../vm/runtimes.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
-import type { GuestAgent } from '../guest-agent.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
+import type { GuestAgent } from '../agent/guest-agent.ts'
 import type { GuestCommand } from '../../guest-port.ts'
 import { type MachineFolder, type MachineRecord, readTail, readRecord } from '../../common/machine-folder.ts'
 import { waitFor } from '../../common/waits.ts'

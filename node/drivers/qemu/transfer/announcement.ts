@@ -3,7 +3,7 @@
  * the pause.
  */
 import { clockState } from '../host-clock.ts'
-import type { GuestAgent } from '../guest-agent.ts'
+import type { GuestAgent } from '../agent/guest-agent.ts'
 import type { Qmp } from '../qmp.ts'
 
 /**

@@ -1,5 +1,5 @@
 /** Renders the running jobs: moves with their steps, and other long jobs. */
-import { shellLine } from '../../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../../protocols/wording/shell-quoting.ts'
 import type { Job, PageData, Vm } from './data.ts'
 import { moveActivity, percentDone, shownOf, stageOf, STAGES, stepName } from './job-steps.ts'
 import { html, type Markup, name } from './markup.ts'

@@ -1,5 +1,5 @@
 /** Renders the top of the status page: the peer that serves it, the current problems, and the key figures of the mesh. */
-import { shellLine } from '../../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../../protocols/wording/shell-quoting.ts'
 import type { ProblemView } from '../../../rpc/views.ts'
 import type { Job, Look, PageData } from './data.ts'
 import { html, type Markup, name } from './markup.ts'

@@ -10,7 +10,7 @@ import { isQuorum, type Voters } from '../../../../protocols/raft/quorum.ts'
 import { firstDefined } from '../../../base/collections.ts'
 import type { MeshState } from '../../../state/mesh.ts'
 import { uniqueName } from '../../../state/peer-names.ts'
-import { isLimited } from '../../../state/site-rights.ts'
+import { isLimited } from '../../../state/access/site-rights.ts'
 import { whyNoSiteFailover } from '../../../state/site-leases.ts'
 
 /** A peer that gets replicas of the VM. `whyLate` is set if its newest replica is older than the rule's rpo. */

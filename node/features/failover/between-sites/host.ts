@@ -23,7 +23,7 @@ import { attempt, poll, type Routine, Runner, suspend, waitFor } from '../../../
 import { SingleFlight } from '../../../base/single-flight.ts'
 import { generationOf } from '../../../state/recovery.ts'
 import { armedIn } from '../../../state/site-leases.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
 import type { SiteFailoverMark } from '../../../vm/vm-marks.ts'
 import { type Lease, Leases } from '../leases/leases.ts'
 import { Streak } from '../leases/streak.ts'

@@ -8,7 +8,7 @@
  *
  * Each VM is in its own row of this table, because one host of a site may fail while the others renew.
  */
-import { humanBytes } from '../../../../protocols/amounts.ts'
+import { humanBytes } from '../../../../protocols/wording/amounts.ts'
 import { atHost, because, type Reason } from '../../../../protocols/causes.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import type { VmId } from '../../../../protocols/ids.ts'

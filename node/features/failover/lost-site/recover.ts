@@ -26,7 +26,7 @@ import { type Job, type JobResult, startJob } from '../../../toolkit/jobs/runner
 import { proposeMesh } from '../../../toolkit/logs.ts'
 import { connectedOf, findTarget, hostAsleep, uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { claimMachine } from '../../../toolkit/machine-claims.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
 import { recoveredFrom } from '../../moves/host/former-home.ts'
 import { completeness, fetchForStart } from '../../early-starts/early-points.ts'
 import { findPoint } from '../../points/catalog.ts'

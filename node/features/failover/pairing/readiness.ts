@@ -8,7 +8,7 @@ import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import type { HostFacts } from '../../../observation/history/host-facts.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
-import type { UserDataFiles } from '../../../vm/user-data-files.ts'
+import type { UserDataFiles } from '../../../vm/user-data/user-data-files.ts'
 
 /**
  * The interval at which a VM's standby is polled. The VM may stay armed for automatic takeover for this long after its

@@ -9,7 +9,7 @@ import { pairOf, standbyOf } from '../../../state/pair-status.ts'
 import type { SiteVm } from '../../../state/site.ts'
 import type { HostPorts, Wish } from './ports.ts'
 import { isResting } from '../../../state/sleep.ts'
-import { cannotStart } from '../../../vm/copy-advice.ts'
+import { cannotStart } from '../../../vm/protection/copy-advice.ts'
 import type { Readiness } from './readiness.ts'
 import { because, type Reason } from '../../../../protocols/causes.ts'
 

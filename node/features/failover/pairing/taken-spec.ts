@@ -14,7 +14,7 @@ import type { SiteState, SiteVm } from '../../../state/site.ts'
 import { recordNamed } from '../../../state/volumes.ts'
 import { changesFor, diskIn, plainly, slotted, type SlottedDisk } from '../../../vm/disk-slots.ts'
 import { IMAGE_SLOT } from '../../../vm/runtimes.ts'
-import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+import { specOf, writeSpec } from '../../../vm/spec/stored-spec.ts'
 
 export type Take = { readonly record: SiteVm; readonly copy: Copy; readonly force: boolean }
 

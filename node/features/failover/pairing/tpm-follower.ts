@@ -12,7 +12,7 @@ import type { Rpc } from '../../../rpc/rpc.ts'
 import { pairOf } from '../../../state/pair-status.ts'
 import type { SiteState } from '../../../state/site.ts'
 import { ask } from '../../../toolkit/ask.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
 
 /**
  * The interval at which the standby polls the TPM state. Each request makes the VM's host read 0.5 MiB from its page

@@ -10,7 +10,7 @@ import { listed } from '../../../base/text.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import { siteGroupOf } from '../../../state/genesis.ts'
 import { peersOfSite, replaceable } from '../../../state/mesh.ts'
-import { namesSigners } from '../../../state/signers.ts'
+import { namesSigners } from '../../../state/access/signers.ts'
 import { ask } from '../../../toolkit/ask.ts'
 import { catchUp } from '../../../toolkit/logs.ts'
 import {

@@ -5,11 +5,11 @@
  */
 import { parseDocument, visit } from 'yaml'
 import { type MistakeKind, NEEDS_QUOTES, valueAt } from '../../../base/config/yaml.ts'
-import { CLOUD_CONFIG } from '../../../vm/cloud-config.ts'
-import { quoted } from '../../../vm/secret-filling.ts'
-import { userDataFor } from '../../../vm/user-data-format.ts'
+import { CLOUD_CONFIG } from '../../../vm/user-data/cloud-config.ts'
+import { quoted } from '../../../vm/user-data/secret-filling.ts'
+import { userDataFor } from '../../../vm/user-data/user-data-format.ts'
 import { hasPlaceholder, NOT_IN_SHELL, PLACEHOLDER } from './placeholders.ts'
-import { isEnvFile, filledLines } from '../../../vm/env-file.ts'
+import { isEnvFile, filledLines } from '../../../vm/containers/env-file.ts'
 
 type Filler = {
   readonly fill: (text: string) => string

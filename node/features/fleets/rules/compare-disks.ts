@@ -20,16 +20,16 @@
 import type { DiskRevision } from '../../../../protocols/fleets.ts'
 import { UNKNOWN_REVISION } from '../../../state/disk-labels.ts'
 import { whyNoFit } from '../../../state/site-commands/fleets.ts'
-import type { Head, Member } from '../../../state/site-fleets.ts'
+import type { Head, Member } from '../../../state/fleets/site-fleets.ts'
 import type { SiteState, SiteVm } from '../../../state/site.ts'
-import { changedKeys, restoredSpec } from '../../../vm/changed-spec.ts'
+import { changedKeys, restoredSpec } from '../../../vm/spec/changed-spec.ts'
 import { diskIn, isGap, slotted, type SlottedDisk } from '../../../vm/disk-slots.ts'
-import type { VmSpec } from '../../../vm/spec.ts'
-import { flat, isUnder, keysBetween } from '../../../vm/spec-paths.ts'
-import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+import type { VmSpec } from '../../../vm/spec/spec.ts'
+import { flat, isUnder, keysBetween } from '../../../vm/spec/spec-paths.ts'
+import { specOf, writeSpec } from '../../../vm/spec/stored-spec.ts'
 import { baseOf, isLasting, isSystem, type LocalChange, localChanges, withValuesOf } from './local-changes.ts'
 import { type Entry, pristineDisks, planRollback, settled, unchanged } from './members.ts'
-import type { Placed } from '../../../state/fleet-vms.ts'
+import type { Placed } from '../../../state/fleets/fleet-vms.ts'
 
 export function afterReplacement(site: SiteState, head: Head, placed: Placed, id: string): Entry {
   const { replaced, ...member } = placed.member

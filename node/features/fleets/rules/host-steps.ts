@@ -8,8 +8,8 @@
  */
 import type { SiteFleetState } from '../../../../protocols/fleets.ts'
 import type { HostProgress } from '../../../rpc/operations/fleet-sites.ts'
-import type { MeshFleet } from '../../../state/mesh-fleets.ts'
-import type { Head } from '../../../state/site-fleets.ts'
+import type { MeshFleet } from '../../../state/fleets/mesh-fleets.ts'
+import type { Head } from '../../../state/fleets/site-fleets.ts'
 
 /** A host as the site's leader sees it. If `progress` is undefined, the host has not answered for `silentMs`. */
 export type SeenHost = {

@@ -11,15 +11,15 @@
  */
 import { isDeepStrictEqual as isSame } from 'node:util'
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
-import type { Member } from '../../../state/site-fleets.ts'
+import type { Member } from '../../../state/fleets/site-fleets.ts'
 import { diskIn, plainly, slotted, type SlottedDisk } from '../../../vm/disk-slots.ts'
-import { vmSpec } from '../../../vm/spec-checks.ts'
-import type { VmSpec } from '../../../vm/spec.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
-import { withoutUserData } from '../../../vm/withheld-user-data.ts'
+import { vmSpec } from '../../../vm/spec/spec-checks.ts'
+import type { VmSpec } from '../../../vm/spec/spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
+import { withoutUserData } from '../../../vm/user-data/withheld-user-data.ts'
 import { whyNotChanged } from '../../../vm/hardware.ts'
 import { looksDerived } from '../../../vm/mac.ts'
-import { isUnder, flat, nested } from '../../../vm/spec-paths.ts'
+import { isUnder, flat, nested } from '../../../vm/spec/spec-paths.ts'
 
 /**
  * A spec key with its value at the site and in the fleet's files. `was` is the files' value when the change was made. A

@@ -10,14 +10,14 @@ import type { VmId } from '../../../../protocols/ids.ts'
 import { SYSTEM_IMAGES_KEPT } from '../../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { type VmChange, whyNoFit } from '../../../state/site-commands/fleets.ts'
-import type { Edition, Head, Member } from '../../../state/site-fleets.ts'
+import type { Edition, Head, Member } from '../../../state/fleets/site-fleets.ts'
 import type { SiteState, SiteVm } from '../../../state/site.ts'
-import { changedKeys } from '../../../vm/changed-spec.ts'
+import { changedKeys } from '../../../vm/spec/changed-spec.ts'
 import { BASE_MODEL } from '../../../vm/cpu-levels.ts'
 import { diskIn, GAP, isGap, MIB, slotCount, slotted } from '../../../vm/disk-slots.ts'
-import type { VmSpec } from '../../../vm/spec.ts'
-import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
-import { userDataIn } from '../../../vm/withheld-user-data.ts'
+import type { VmSpec } from '../../../vm/spec/spec.ts'
+import { specOf, writeSpec } from '../../../vm/spec/stored-spec.ts'
+import { userDataIn } from '../../../vm/user-data/withheld-user-data.ts'
 import {
   baseOf,
   isSystem,
@@ -31,7 +31,7 @@ import {
 } from './local-changes.ts'
 import type { RenderedRevision } from './revision.ts'
 import { attached, type VolumeFacts, withOwnVolumes } from '../../../vm/volume-disks.ts'
-import type { Placed } from '../../../state/fleet-vms.ts'
+import type { Placed } from '../../../state/fleets/fleet-vms.ts'
 
 /** One change to a fleet in the site's log. `dropped` lists the local changes that it overrides, for the journal. */
 export type Entry = { head?: Head; member?: Member; change?: VmChange; dropped?: readonly LocalChange[] }

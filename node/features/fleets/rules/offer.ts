@@ -2,8 +2,13 @@
  * Chooses the revision that the mesh offers to a site. The choice is a pure function of the current state, so a site
  * that was offline skips all revisions in between.
  */
-import { candidateOf, type ListedRevision, type MeshFleet, stableOf } from '../../../state/mesh-fleets.ts'
-import type { Head } from '../../../state/site-fleets.ts'
+import {
+  candidateOf,
+  type ListedRevision,
+  type MeshFleet,
+  stableOf,
+} from '../../../state/fleets/mesh-fleets.ts'
+import type { Head } from '../../../state/fleets/site-fleets.ts'
 
 /**
  * Returns the revision that the site should target, or `undefined` if the site keeps its target.

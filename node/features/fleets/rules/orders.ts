@@ -1,9 +1,9 @@
 /** Plans the log entries for the orders that an operator can give to a fleet at one site. The functions are pure. */
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
-import { projectOf } from '../../../state/projects.ts'
-import { fleetOfVm, type SiteFleet } from '../../../state/site-fleets.ts'
+import { projectOf } from '../../../state/access/projects.ts'
+import { fleetOfVm, type SiteFleet } from '../../../state/fleets/site-fleets.ts'
 import { deletedUnder, type SiteState } from '../../../state/site.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
 import { isLasting } from './local-changes.ts'
 import {
   adopted,
@@ -16,7 +16,7 @@ import {
   settled,
   targetOf,
 } from './members.ts'
-import { placedIn } from '../../../state/fleet-vms.ts'
+import { placedIn } from '../../../state/fleets/fleet-vms.ts'
 
 /**
  * Returns the next log entry of an operator's order to a fleet at one site, or `undefined` when the order is complete.

@@ -16,14 +16,14 @@ import {
   schemaAt,
   valueAt,
 } from '../../../base/config/yaml.ts'
-import { inProject } from '../../../state/projects.ts'
-import { isMap } from '../../../vm/changed-spec.ts'
+import { inProject } from '../../../state/access/projects.ts'
+import { isMap } from '../../../vm/spec/changed-spec.ts'
 import { whyUnreachable } from '../../../vm/health.ts'
-import { escapeSecrets, secretNamesIn, withSealed } from '../../../vm/sealed-user-data.ts'
-import { digestOf } from '../../../vm/spec-digest.ts'
-import { writtenSpec } from '../../../vm/spec-text.ts'
-import type { NewSpec, VmSpec } from '../../../vm/spec.ts'
-import { writeSpec } from '../../../vm/stored-spec.ts'
+import { escapeSecrets, secretNamesIn, withSealed } from '../../../vm/user-data/sealed-user-data.ts'
+import { digestOf } from '../../../vm/spec/spec-digest.ts'
+import { writtenSpec } from '../../../vm/spec/spec-text.ts'
+import type { NewSpec, VmSpec } from '../../../vm/spec/spec.ts'
+import { writeSpec } from '../../../vm/spec/stored-spec.ts'
 import { filledUserData, filledYaml, scriptOfCommand } from './cloud-init.ts'
 import { hasPlaceholder, namesIn, PLACEHOLDER } from './placeholders.ts'
 import type { FleetImage, Revision, SiteRow, RenderedRevision } from './revision.ts'
@@ -32,7 +32,7 @@ import { withKernel } from '../../../vm/kernel-disc.ts'
 import { DISKS_MAX } from '../../../../protocols/limits.ts'
 import { withMarks, withImageKeys } from '../../../vm/mountable.ts'
 import { isContainer, isOfProgram, IMAGE_SLOT, CHANGES_SLOT } from '../../../vm/runtimes.ts'
-import { lacksChangesDisk } from '../../../vm/container-spec.ts'
+import { lacksChangesDisk } from '../../../vm/containers/container-spec.ts'
 
 type Values = SiteRow['values']
 type Refuse = (path: Path, why: string, kind?: MistakeKind) => void

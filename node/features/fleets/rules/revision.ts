@@ -3,7 +3,7 @@
  * revision rendered for one site.
  */
 import type { ImageId } from '../../../../protocols/ids.ts'
-import type { NewSpec } from '../../../vm/spec.ts'
+import type { NewSpec } from '../../../vm/spec/spec.ts'
 import type { ContainerImage } from '../../../../storage/images/container-settings.ts'
 
 /** A daily time range, in minutes from midnight. */

@@ -2,7 +2,7 @@
 import { FLEET_IMAGES_MAX } from '../../../../protocols/limits.ts'
 import { must, refuse } from '../../../../protocols/outcome.ts'
 import { compare } from '../../../base/collections.ts'
-import { amountOf } from '../../../state/fleet-judge.ts'
+import { amountOf } from '../../../state/fleets/fleet-judge.ts'
 import { anyTermsOf } from './host-terms.ts'
 import type { Revision, SiteRow, RenderedRevision } from './revision.ts'
 import { columnKey, rolloutOf } from './template.ts'

@@ -26,7 +26,7 @@ import type { GarbageCollection } from './garbage-collection.ts'
 import { describeOwner, type Owner, type Owners, type RetentionFacts } from './references.ts'
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
 import { measureImages } from './stored-chunks.ts'
-import { many } from '../../../../protocols/plural.ts'
+import { many } from '../../../../protocols/wording/plural.ts'
 
 /** The images that only automatic recovery points refer to, each with the name of its VM. */
 type SpareImages = ReadonlyMap<ImageId, string>

@@ -53,7 +53,7 @@ import type { Counters } from '../../../observation/counters.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import { StoreMaintenance } from './store-maintenance.ts'
 import type { Use } from './references.ts'
-import { isTrusted } from '../../../state/site-rights.ts'
+import { isTrusted } from '../../../state/access/site-rights.ts'
 
 type Ports = {
   readonly chunks: ChunkStore

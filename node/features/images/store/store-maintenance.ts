@@ -46,7 +46,7 @@ import type { Pull } from './downloads.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import { readManifest } from './stored-chunks.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
-import { many } from '../../../../protocols/plural.ts'
+import { many } from '../../../../protocols/wording/plural.ts'
 
 /** The longest list of affected VMs and recovery points in one event, in characters. */
 const USERS_LENGTH_MAX = 300

@@ -6,7 +6,7 @@
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { listed } from '../../../base/text.ts'
 import type { SiteView, VmView } from '../../../rpc/views.ts'
-import { copyFaultOf } from '../../../vm/copy-advice.ts'
+import { copyFaultOf } from '../../../vm/protection/copy-advice.ts'
 import {
   hasFailed,
   isFenced,

@@ -6,7 +6,7 @@
  */
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 import type { Cause, CauseCode } from '../../../../protocols/causes.ts'
-import { ADD_WITNESS } from '../../../vm/copy-advice.ts'
+import { ADD_WITNESS } from '../../../vm/protection/copy-advice.ts'
 import type { CopyMark } from '../../../vm/vm-marks.ts'
 import { forHosts, forUnknownFolder, forWriteFault, makeRoom, undoIfDrained, wake } from './host-remedies.ts'
 import {

@@ -1,9 +1,9 @@
 /** Defines the problems of fleets: rollouts that have stopped, and sites that cannot take part. */
 import { listed } from '../../../base/text.ts'
 import type { FleetSiteView, FleetStatus } from '../../../rpc/operations/rollouts.ts'
-import { cannotUpdate, hasOutsider, hasStopped, hasUnproven } from '../../../state/fleet-troubles.ts'
+import { cannotUpdate, hasOutsider, hasStopped, hasUnproven } from '../../../state/fleets/fleet-troubles.ts'
 import { APART_MAX, type Cases, type Known, namesOf, row, sentence, timeOf } from './row.ts'
-import { many } from '../../../../protocols/plural.ts'
+import { many } from '../../../../protocols/wording/plural.ts'
 
 const fleetSites =
   (is: (site: FleetSiteView) => boolean) =>

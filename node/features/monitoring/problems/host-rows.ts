@@ -1,5 +1,5 @@
 /** Defines the problems of hosts: unreachable hosts, disks, hardware, hypervisors and networks. */
-import { humanBytes } from '../../../../protocols/amounts.ts'
+import { humanBytes } from '../../../../protocols/wording/amounts.ts'
 import { DEFAULT_POOL, describeLacks } from '../../../../protocols/pools.ts'
 import { listed } from '../../../base/text.ts'
 import { DISK_ALARMS } from '../../../observation/history/disk-trend.ts'

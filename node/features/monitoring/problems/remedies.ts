@@ -1,7 +1,7 @@
 /** Builds the commands that resolve the problems of a VM. advice.ts says which of them belongs to which cause. */
 import { hash } from 'node:crypto'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
-import { copyFaultOf } from '../../../vm/copy-advice.ts'
+import { copyFaultOf } from '../../../vm/protection/copy-advice.ts'
 import { hostPort } from '../../../vm/forwards.ts'
 import { nicText } from '../../../vm/nic-text.ts'
 import { forHostDisks, forUnknownFolder, lastResort } from './host-remedies.ts'

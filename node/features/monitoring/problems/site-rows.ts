@@ -2,7 +2,7 @@
 import { listed, shownWithSites } from '../../../base/text.ts'
 import type { FleetStatus } from '../../../rpc/operations/rollouts.ts'
 import type { GroupView, SiteView, VmView } from '../../../rpc/views.ts'
-import { RESULTS } from '../../../state/fleet-judge.ts'
+import { RESULTS } from '../../../state/fleets/fleet-judge.ts'
 import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
 import { hasLostGroup, isUndecided } from './absences.ts'
 import { forRecovered, RECOVERED_MS, recoveredText, recoveredTitle } from './recovered-sites.ts'

@@ -2,11 +2,11 @@
  * Works out which failures this peer's site survives, and what the operator should add. The functions are pure. `godwit
  * status` and the status page show the same lines.
  */
-import { humanBytes } from '../../../../protocols/amounts.ts'
+import { humanBytes } from '../../../../protocols/wording/amounts.ts'
 import { majorityOf, type SitePeer } from '../../../cluster/agreement/site-majority.ts'
 import { listed } from '../../../base/text.ts'
 import type { SurvivalView, VmView } from '../../../rpc/views.ts'
-import { ADD_WITNESS } from '../../../vm/copy-advice.ts'
+import { ADD_WITNESS } from '../../../vm/protection/copy-advice.ts'
 import type { Known } from './row.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
 

@@ -4,7 +4,7 @@
  */
 import { listed } from '../../../base/text.ts'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
-import { many } from '../../../../protocols/plural.ts'
+import { many } from '../../../../protocols/wording/plural.ts'
 
 export type TakenVm = VmView & { readonly takeover: NonNullable<VmView['takeover']> }
 

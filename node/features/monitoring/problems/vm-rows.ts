@@ -3,7 +3,7 @@
  * something.
  */
 import type { VmView } from '../../../rpc/views.ts'
-import { copyFaultOf } from '../../../vm/copy-advice.ts'
+import { copyFaultOf } from '../../../vm/protection/copy-advice.ts'
 import { describeIncomplete } from '../../../vm/incomplete.ts'
 import { machineOf } from '../../../vm/twins.ts'
 import { DOCTOR, forHostDisks } from './host-remedies.ts'

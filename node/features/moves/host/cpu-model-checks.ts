@@ -3,10 +3,10 @@
  * earlier, with what hosts publish (node/placement/needs.ts).
  */
 import type { Platform } from '../../../../protocols/move/messages.ts'
-import type { Words } from '../../../../protocols/phrases.ts'
+import type { Words } from '../../../../protocols/wording/phrases.ts'
 import { addressBitsOf } from '../../../vm/address-bits.ts'
 import { BASE_MODEL, CPU_LEVELS, LEVELS_SINCE_LAYOUT, listFeatures } from '../../../vm/cpu-levels.ts'
-import type { VmSpec } from '../../../vm/spec.ts'
+import type { VmSpec } from '../../../vm/spec/spec.ts'
 
 /** The feature that QEMU reports as missing for the CPU model `host` when guests are emulated. */
 const KVM = 'kvm'

@@ -18,12 +18,12 @@ import { absencesOf, renamed } from '../../../state/returning-vms.ts'
 import { replicationOf } from '../../../state/replica-targets.ts'
 import type { SiteVm } from '../../../state/site.ts'
 import { hasReplicaAt, type SiteInMesh } from '../../../state/turned-rule.ts'
-import { siteRule } from '../../../vm/site-rule.ts'
+import { siteRule } from '../../../vm/protection/site-rule.ts'
 import type { Context } from '../../../toolkit/context.ts'
 import { macOf } from '../../../vm/mac.ts'
-import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+import { specOf, writeSpec } from '../../../vm/spec/stored-spec.ts'
 import { type BridgeMap, nicKey, withBridges } from './bridge-map.ts'
-import { ruleForReplicas } from '../../../vm/rule-kinds.ts'
+import { ruleForReplicas } from '../../../vm/protection/rule-kinds.ts'
 
 type Named = { readonly name: string; readonly spec: string }
 

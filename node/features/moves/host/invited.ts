@@ -5,7 +5,7 @@
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { homeOf, type MeshMove, takenEpoch } from '../../../state/mesh.ts'
-import { hasRole } from '../../../state/site-rights.ts'
+import { hasRole } from '../../../state/access/site-rights.ts'
 import type { Dependencies } from './outcome.ts'
 
 type Move = { readonly m: string; readonly vm: VmId }

@@ -14,7 +14,7 @@ import { message as moveMessage, type Message, PROTOCOL } from '../../../../prot
 import { SingleFlight } from '../../../base/single-flight.ts'
 import { Tasks } from '../../../base/tasks.ts'
 import { generationOf, onlyIn } from '../../../state/recovery.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
 import type { SiteVm } from '../../../state/site.ts'
 import type { Reference } from '../../images/store/references.ts'
 import { Departures } from './departures.ts'

@@ -41,7 +41,7 @@ import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec, whyNeverLive } from './running-spec.ts'
 import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
-import { withDiskSize } from '../../../state/quotas.ts'
+import { withDiskSize } from '../../../state/access/quotas.ts'
 import { followEngine, hasDirectStream } from './live-checks.ts'
 import { SITE_UNREACHABLE } from '../../../base/reasons.ts'
 

@@ -4,9 +4,9 @@
  */
 import { howToGetVlans } from '../../../vm/vlans.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
-import { type Phrase, spelled, type Words } from '../../../../protocols/phrases.ts'
+import { type Phrase, spelled, type Words } from '../../../../protocols/wording/phrases.ts'
 import { refusedPinned } from '../../../../migration/move/mode.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
 import type { Cause } from '../../../../protocols/causes.ts'
 

@@ -16,7 +16,7 @@ import { place } from '../../../placement/place.ts'
 import { proposeSite } from '../../../toolkit/logs.ts'
 import type { Dependencies } from './outcome.ts'
 import type { Params } from '../../../rpc/operations.ts'
-import { withDiskSize } from '../../../state/quotas.ts'
+import { withDiskSize } from '../../../state/access/quotas.ts'
 import { whyResting } from '../../../state/sleep.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 

@@ -3,9 +3,9 @@
  * running machine, which a live move transfers.
  */
 import type { Engine } from '../../../../protocols/move/messages.ts'
-import type { VmSpec } from '../../../vm/spec.ts'
-import { asRunning, changedKeys } from '../../../vm/changed-spec.ts'
-import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
+import type { VmSpec } from '../../../vm/spec/spec.ts'
+import { asRunning, changedKeys } from '../../../vm/spec/changed-spec.ts'
+import { specOf, writeSpec } from '../../../vm/spec/stored-spec.ts'
 import { type BridgeMap, withBridges } from './bridge-map.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
 

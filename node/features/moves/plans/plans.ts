@@ -6,7 +6,7 @@
  */
 import { parseJson } from '../../../../protocols/ask/answers.ts'
 import { needsInvitation } from '../../../toolkit/invitations.ts'
-import { namesSigners } from '../../../state/signers.ts'
+import { namesSigners } from '../../../state/access/signers.ts'
 import { type Failure, failureOf } from '../../../../protocols/errors.ts'
 import { newUlid } from '../../../../protocols/ids.ts'
 import { PROPOSE_MS, REQUEST_MS } from '../../../../protocols/limits.ts'

@@ -8,7 +8,7 @@ import type { PeerId } from '../../../../protocols/ids.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import type { Machine } from '../../../drivers/guests.ts'
 import { macOf } from '../../../vm/mac.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
 import type { Card } from './cards.ts'
 
 type OwnVm = {

@@ -32,7 +32,7 @@ import { HandOver, type MoveTunnels } from './hand-over.ts'
 import { formerNamesOf } from './names.ts'
 import { claimsOf, leftBehind } from './own-claims.ts'
 import { planOf } from './plans.ts'
-import { hasLimitedSites, isOnNetwork } from '../../../state/site-rights.ts'
+import { hasLimitedSites, isOnNetwork } from '../../../state/access/site-rights.ts'
 import type { HeldPage } from './pages.ts'
 import { StoredCards } from './stored-cards.ts'
 

@@ -10,7 +10,7 @@ import { chunkIdOf, contentOf, pack } from '../../../../storage/images/chunk-con
 import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import { buildManifest, chunkCount, readableChunkAt } from '../../../../storage/images/manifest.ts'
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
-import type { UserDataFiles } from '../../../vm/user-data-files.ts'
+import type { UserDataFiles } from '../../../vm/user-data/user-data-files.ts'
 import { readManifest, readOrRefuse } from '../../images/store/stored-chunks.ts'
 
 export type Stores = { readonly chunks: ChunkStore; readonly manifests: ManifestStore }

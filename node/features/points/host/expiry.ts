@@ -4,7 +4,7 @@
  * Invariant: the newest point, the newest replica and an operator's snapshots always stay.
  */
 import type { Point } from '../../../../protocols/points.ts'
-import { lifetimeMs } from '../../../vm/protection.ts'
+import { lifetimeMs } from '../../../vm/protection/protection.ts'
 import { superseded } from './automatic-points.ts'
 import type { Holding } from './holdings.ts'
 

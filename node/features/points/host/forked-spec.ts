@@ -2,8 +2,8 @@
 import type { VmId } from '../../../../protocols/ids.ts'
 import { macOf } from '../../../vm/mac.ts'
 import { networkConfig } from '../../../drivers/network/network-config.ts'
-import { metaDataOf } from '../../../vm/meta-data.ts'
-import type { VmSpec } from '../../../vm/spec.ts'
+import { metaDataOf } from '../../../vm/user-data/meta-data.ts'
+import type { VmSpec } from '../../../vm/spec/spec.ts'
 import { keptUuid } from '../../../vm/uuid.ts'
 
 /**

@@ -16,7 +16,7 @@ import { key } from '../../../../storage/keyspace.ts'
 import type { Store } from '../../../../storage/store.ts'
 import { type Routine, waitFor } from '../../../base/routine.ts'
 import { withSettings } from '../../../vm/settings.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
 import type { Holdings } from './holdings.ts'
 
 const settingsRecord = codec('settings', vmSettings)

@@ -14,7 +14,7 @@ import type { Vms } from '../../../reconcile/vms.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import { ask } from '../../../toolkit/ask.ts'
 import { settingsOf } from '../../../vm/settings.ts'
-import { namedSpecOf, specOf } from '../../../vm/stored-spec.ts'
+import { namedSpecOf, specOf } from '../../../vm/spec/stored-spec.ts'
 import type { Holdings } from './holdings.ts'
 
 type Ports = {

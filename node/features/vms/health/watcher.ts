@@ -16,7 +16,7 @@ import { tryChecks } from '../../../drivers/guest-access/checks.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import { nameOfCheck } from '../../../vm/check-text.ts'
 import { type HealthRule, healthRuleOf, whyUnreachable } from '../../../vm/health.ts'
-import { specOf } from '../../../vm/stored-spec.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
 import {
   type Effect,
   type Event,

@@ -3,7 +3,7 @@ import test from 'ava'
 import { parseConfig } from '../../../../node/base/config/config.ts'
 import { readYaml, type YamlDocument } from '../../../../node/base/config/yaml.ts'
 import { render, renderHost } from '../../../../node/cli/files/fleet-document.ts'
-import { parseSpec } from '../../../../node/vm/spec-text.ts'
+import { parseSpec } from '../../../../node/vm/spec/spec-text.ts'
 import { must } from '../../../../protocols/outcome.ts'
 
 const ROW = {

@@ -6,7 +6,7 @@ import { foundingOps } from '../../../../node/state/genesis.ts'
 import { FEATURE_LEVEL } from '../../../../protocols/features.ts'
 import { memberOf } from '../../../../protocols/raft/member.ts'
 import { DEFAULT_TIMING } from '../../../../protocols/raft/timing.ts'
-import { SimNetwork } from '../../../../simulator/network.ts'
+import { SimNetwork } from '../../../../simulator/network/network.ts'
 import { SimStore } from '../../../../simulator/store.ts'
 import { World } from '../../../../simulator/world.ts'
 

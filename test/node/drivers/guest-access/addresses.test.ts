@@ -2,7 +2,7 @@ import test from 'ava'
 import { guestAddresses, type GuestAddresses } from '../../../../node/drivers/guest-access/addresses.ts'
 import type { GuestAddress, GuestPort } from '../../../../node/drivers/guest-port.ts'
 import { multiaddrHost } from '../../../../node/drivers/guest-access/host-address.ts'
-import { vmSpec } from '../../../../node/vm/spec-checks.ts'
+import { vmSpec } from '../../../../node/vm/spec/spec-checks.ts'
 import type { Done } from '../../../../protocols/outcome.ts'
 import { ok } from '../../../../protocols/outcome.ts'
 

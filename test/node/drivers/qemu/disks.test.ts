@@ -13,7 +13,7 @@ import { openDisks, type QemuDisks } from '../../../../node/drivers/qemu/disks/d
 import { launchBase } from '../../../../node/drivers/qemu/disks/files/base-launch.ts'
 import { diskPath } from '../../../../node/drivers/qemu/disks/files/overlays.ts'
 import { mergeSizesOf } from '../../../../node/drivers/qemu/disks/merging/policy.ts'
-import { installedFirmware } from '../../../../node/drivers/qemu/firmware.ts'
+import { installedFirmware } from '../../../../node/drivers/qemu/firmware/firmware.ts'
 import { qemuImageReader } from '../../../../node/drivers/qemu/image-reader.ts'
 import { openHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import type { DiskFile } from '../../../../node/drivers/qemu/machine.ts'

@@ -5,7 +5,7 @@ import { createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { GuestAgent } from '../../../../node/drivers/qemu/guest-agent.ts'
+import { GuestAgent } from '../../../../node/drivers/qemu/agent/guest-agent.ts'
 import { until } from '../../../e2e/support.ts'
 
 async function agentOf(t: ExecutionContext) {

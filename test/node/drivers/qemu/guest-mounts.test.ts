@@ -1,6 +1,6 @@
 /** The file systems of a guest's fstab are found by the serial numbers of its disks. */
 import test from 'ava'
-import { mountHolding, mountsOf } from '../../../../node/drivers/qemu/guest-mounts.ts'
+import { mountHolding, mountsOf } from '../../../../node/drivers/qemu/agent/guest-mounts.ts'
 
 const DISKS = ['/dev/sda', '/dev/sdb', '/dev/sdc']
 

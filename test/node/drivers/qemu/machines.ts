@@ -1,7 +1,7 @@
 /** VM ids and configurations for tests. */
 import { randomBytes } from 'node:crypto'
 import { firstEpoch, type Epoch } from '../../../../protocols/epoch.ts'
-import { vmSpec } from '../../../../node/vm/spec-checks.ts'
+import { vmSpec } from '../../../../node/vm/spec/spec-checks.ts'
 import type { DiskFile, QemuMachine } from '../../../../node/drivers/qemu/machine.ts'
 
 /** The id of a VM of site `harbour1`. */

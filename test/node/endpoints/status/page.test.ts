@@ -7,7 +7,7 @@ import { applyChanges, changesBetween } from '../../../../node/endpoints/status/
 import { FIRST_LOOK, type PageData } from '../../../../node/endpoints/status/page/data.ts'
 import { escapeText, html, put } from '../../../../node/endpoints/status/page/markup.ts'
 import { draw } from '../../../../node/endpoints/status/page/parts.ts'
-import { shellLine } from '../../../../protocols/shell-quoting.ts'
+import { shellLine } from '../../../../protocols/wording/shell-quoting.ts'
 import { madeMesh, move, repliesOf, type Trouble } from './made-mesh.ts'
 
 const NOW = Date.parse('2026-11-21T12:00:00.000Z')

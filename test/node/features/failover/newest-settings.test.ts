@@ -1,8 +1,8 @@
 /** A VM that is started from a replica has the replica's disks and hardware, and its newest other settings. */
 import test from 'ava'
-import type { VmSpec } from '../../../../node/vm/spec.ts'
+import type { VmSpec } from '../../../../node/vm/spec/spec.ts'
 import { settingsOf } from '../../../../node/vm/settings.ts'
-import { specOf } from '../../../../node/vm/stored-spec.ts'
+import { specOf } from '../../../../node/vm/spec/stored-spec.ts'
 import { failed } from '../../../../protocols/outcome.ts'
 import { Sites } from './sites.ts'
 

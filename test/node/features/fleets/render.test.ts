@@ -6,8 +6,8 @@ import { parseYaml } from '../../../../node/base/config/yaml.ts'
 import { termsOf } from '../../../../node/features/fleets/rules/render.ts'
 import type { RenderedRevision } from '../../../../node/features/fleets/rules/revision.ts'
 import { readSiteTable } from '../../../../node/features/fleets/rules/site-table.ts'
-import { splitSealed } from '../../../../node/vm/sealed-user-data.ts'
-import { fillSecrets } from '../../../../node/vm/secret-filling.ts'
+import { splitSealed } from '../../../../node/vm/user-data/sealed-user-data.ts'
+import { fillSecrets } from '../../../../node/vm/user-data/secret-filling.ts'
 import { must } from '../../../../protocols/outcome.ts'
 
 function terms(

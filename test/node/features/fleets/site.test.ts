@@ -1,10 +1,10 @@
 /** What a site does with its fleet, in a simulated mesh. A simulated guest counts on its first disk, so that is the data disk. */
 import test from 'ava'
 import { revisionsOf } from '../../../../node/features/fleets/revisions.ts'
-import { fleetAt } from '../../../../node/state/site-fleets.ts'
+import { fleetAt } from '../../../../node/state/fleets/site-fleets.ts'
 import { merged } from '../../../../node/features/fleets/rules/local-changes.ts'
 import { ORDERS } from '../../../../node/features/fleets/rules/orders.ts'
-import { specOf, writeSpec } from '../../../../node/vm/stored-spec.ts'
+import { specOf, writeSpec } from '../../../../node/vm/spec/stored-spec.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { Mesh } from '../../mesh.ts'
 import { publish } from './publish.ts'

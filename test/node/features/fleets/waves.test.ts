@@ -1,6 +1,6 @@
 /** Which site gets which wave, what the judge makes of their reports, and what the mesh's log keeps of it. */
 import test from 'ava'
-import { type Contact, judge, type Rollout, type Verdict } from '../../../../node/state/fleet-judge.ts'
+import { type Contact, judge, type Rollout, type Verdict } from '../../../../node/state/fleets/fleet-judge.ts'
 import { readRevision, writeRevision } from '../../../../node/features/fleets/rules/revision-file.ts'
 import type { Revision } from '../../../../node/features/fleets/rules/revision.ts'
 import {
@@ -9,7 +9,7 @@ import {
   planRevision,
   planWaves,
 } from '../../../../node/features/fleets/rules/waves.ts'
-import { fleetNamed } from '../../../../node/state/mesh-fleets.ts'
+import { fleetNamed } from '../../../../node/state/fleets/mesh-fleets.ts'
 import { applyMesh, meshCommand, type MeshCommand } from '../../../../node/state/mesh-machine.ts'
 import { emptyMesh, meshState } from '../../../../node/state/mesh.ts'
 import type { SiteFleetState } from '../../../../protocols/fleets.ts'

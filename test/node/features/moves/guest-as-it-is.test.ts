@@ -2,7 +2,7 @@
 import test from 'ava'
 import { describeFailure, nextStep } from '../../../../protocols/errors.ts'
 import type { JobView, VmView } from '../../../../node/rpc/views.ts'
-import { specOf } from '../../../../node/vm/stored-spec.ts'
+import { specOf } from '../../../../node/vm/spec/stored-spec.ts'
 import { Mesh } from '../../mesh.ts'
 
 const begin = (mesh: Mesh, terms: object, at = 'aa-1'): string =>

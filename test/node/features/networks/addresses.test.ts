@@ -1,6 +1,6 @@
 /** Networks and their addresses, on simulated peers. The scenario `addresses` draws cuts and recoveries at random. */
 import test from 'ava'
-import { nicOf } from '../../../../node/cli/commands/nic-flag.ts'
+import { nicOf } from '../../../../node/cli/commands/vms/nic-flag.ts'
 import { overlapsOf, whyNoSubnet } from '../../../../node/drivers/network/subnets.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { must, type Outcome } from '../../../../protocols/outcome.ts'

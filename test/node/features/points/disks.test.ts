@@ -1,8 +1,8 @@
 /** Disks that are grown, added and removed, beside restarts, moves and restores. */
 import { zstdCompressSync } from 'node:zlib'
 import test from 'ava'
-import { digestOf } from '../../../../node/vm/spec-digest.ts'
-import type { VmSpec } from '../../../../node/vm/spec.ts'
+import { digestOf } from '../../../../node/vm/spec/spec-digest.ts'
+import type { VmSpec } from '../../../../node/vm/spec/spec.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { PointMesh } from './support.ts'
 import { ABILITIES } from '../../../pairs/simulated.ts'

@@ -3,7 +3,7 @@ import test from 'ava'
 import { momentOf } from '../../../../node/cli/input/times.ts'
 import { expired } from '../../../../node/features/points/host/expiry.ts'
 import type { Holding } from '../../../../node/features/points/host/holdings.ts'
-import { parseKeep } from '../../../../node/vm/protection.ts'
+import { parseKeep } from '../../../../node/vm/protection/protection.ts'
 import { PointMesh } from './support.ts'
 
 const HOUR_MS = 3_600_000

@@ -1,6 +1,6 @@
 /** What peers say that a VM would lose, and that it comes true. */
 import test from 'ava'
-import { lostMsFrom } from '../../../../node/vm/loss.ts'
+import { lostMsFrom } from '../../../../node/vm/protection/loss.ts'
 import type { VmView } from '../../../../node/rpc/views.ts'
 import { TypedMesh } from '../../typed-mesh.ts'
 

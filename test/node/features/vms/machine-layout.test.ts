@@ -1,13 +1,13 @@
 /** Which layout a new VM gets, and where VMs may go that need more than the first release has. */
 import test from 'ava'
 import { specNamed } from '../../../../simulator/operators.ts'
-import { spelled } from '../../../../protocols/phrases.ts'
+import { spelled } from '../../../../protocols/wording/phrases.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import type { Abilities } from '../../../../protocols/telemetry/messages.ts'
 import type { Host } from '../../../../node/placement/filters.ts'
 import { withMachine } from '../../../../node/placement/new-machine.ts'
-import { newSpec } from '../../../../node/vm/spec-checks.ts'
-import { specOf } from '../../../../node/vm/stored-spec.ts'
+import { newSpec } from '../../../../node/vm/spec/spec-checks.ts'
+import { specOf } from '../../../../node/vm/spec/stored-spec.ts'
 import { Mesh } from '../../mesh.ts'
 
 const ALL: Abilities = { machines: [1, 2], uefi: true, v2: true, bridges: ['br0'], vlans: [] }

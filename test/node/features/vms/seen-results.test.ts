@@ -3,7 +3,7 @@ import test from 'ava'
 import type { Answer } from '../../../../node/rpc/operations.ts'
 import type { StatusView } from '../../../../node/rpc/views.ts'
 import { describeFailure, nextStep } from '../../../../protocols/errors.ts'
-import { specOf } from '../../../../node/vm/stored-spec.ts'
+import { specOf } from '../../../../node/vm/spec/stored-spec.ts'
 import { Mesh } from '../../mesh.ts'
 
 test('a change is read back at once, and the VMs of a lost host do not count as running', (t) => {

@@ -1,7 +1,7 @@
 /** What becomes of the spec and the volumes of a VM that gets other disks or another host. */
 import test, { type ExecutionContext } from 'ava'
 import { OPERATIONS } from '../../../../node/rpc/operations.ts'
-import { specOf } from '../../../../node/vm/stored-spec.ts'
+import { specOf } from '../../../../node/vm/spec/stored-spec.ts'
 import { openVolumes, stamp, stampOn } from '../../../../simulator/checkers/volumes.ts'
 import type { Disk } from '../../../../simulator/disks.ts'
 import { simulated } from '../../../pairs/simulated.ts'

@@ -1,10 +1,10 @@
 /** `vm set` and `vm rename`: what changes at once, what at the next start, and what is refused. */
 import test from 'ava'
-import { spelled } from '../../../../protocols/phrases.ts'
+import { spelled } from '../../../../protocols/wording/phrases.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import type { VmView } from '../../../../node/rpc/views.ts'
-import { specOf } from '../../../../node/vm/stored-spec.ts'
-import type { VmSpec } from '../../../../node/vm/spec.ts'
+import { specOf } from '../../../../node/vm/spec/stored-spec.ts'
+import type { VmSpec } from '../../../../node/vm/spec/spec.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { ABILITIES } from '../../../pairs/simulated.ts'
 import { Mesh } from '../../mesh.ts'

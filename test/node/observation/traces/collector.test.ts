@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:net'
 import test from 'ava'
 import { openTraces } from '../../../../node/observation/traces/collector.ts'
-import type { MeshFleet } from '../../../../node/state/mesh-fleets.ts'
+import type { MeshFleet } from '../../../../node/state/fleets/mesh-fleets.ts'
 import type { JournalEntry } from '../../../../storage/journal.ts'
 import { openCollector, urlOf } from '../../../lab/collector.ts'
 

@@ -1,7 +1,7 @@
 import test from 'ava'
 import { must } from '../../../../protocols/outcome.ts'
 import { readYaml, type YamlDocument } from '../../../../node/base/config/yaml.ts'
-import { processOf } from '../../../../node/vm/container-process.ts'
+import { processOf } from '../../../../node/vm/containers/container-process.ts'
 import { type Composed, translateCompose } from '../../../../node/vm/imports/compose.ts'
 import {
   interpolate,

@@ -1,6 +1,11 @@
 /** The tab in which a VM's protection is changed, and its snapshots are listed. */
-import { DEFAULT_BACKUP_KEEP, DEFAULT_KEEP, DEFAULT_RPO, isSynchronous } from '../../../../vm/protection.ts'
-import { priceOfSiteFailover } from '../../../../vm/site-failover.ts'
+import {
+  DEFAULT_BACKUP_KEEP,
+  DEFAULT_KEEP,
+  DEFAULT_RPO,
+  isSynchronous,
+} from '../../../../vm/protection/protection.ts'
+import { priceOfSiteFailover } from '../../../../vm/protection/site-failover.ts'
 import { textsOf, type Values } from '../../../model/orders.ts'
 import { ActionButton, type Offer } from '../../parts/actions.tsx'
 import { Time } from '../../parts/events.tsx'

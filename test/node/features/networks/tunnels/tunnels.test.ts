@@ -3,7 +3,7 @@ import test from 'ava'
 import type { TunnelView } from '../../../../../node/rpc/operations/tunnels.ts'
 import { IDLE_MS } from '../../../../../node/features/networks/tunnels/path-rules.ts'
 import type { Outcome } from '../../../../../protocols/outcome.ts'
-import type { SimTunnelDevices } from '../../../../../simulator/tunnel-devices.ts'
+import type { SimTunnelDevices } from '../../../../../simulator/network/tunnel-devices.ts'
 import { Mesh } from '../../../mesh.ts'
 
 /** aa-1 is open and uses no network; bb-1 and cc-1 have guests behind NAT. */

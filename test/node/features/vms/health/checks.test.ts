@@ -4,8 +4,8 @@ import { type AddressInfo, createServer } from 'node:net'
 import test from 'ava'
 import { connectServer } from '../../../../../node/drivers/common/guest-server.ts'
 import { isCheck, nameOfCheck } from '../../../../../node/vm/check-text.ts'
-import { copiedSpec } from '../../../../../node/vm/copied-spec.ts'
-import { vmSpec } from '../../../../../node/vm/spec-checks.ts'
+import { copiedSpec } from '../../../../../node/vm/spec/copied-spec.ts'
+import { vmSpec } from '../../../../../node/vm/spec/spec-checks.ts'
 
 const WEB = { name: 'web', disks: [{ image: 'base' }], nics: [{ kind: 'user', forwards: ['8080:80'] }] }
 

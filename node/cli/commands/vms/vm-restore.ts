@@ -1,0 +1,130 @@
+/** Commands that list the recovery points of a VM, restore the VM to a point, or clone it. */
+import type { Choice, PointView } from '../../../rpc/operations/points.ts'
+import { type Command, type OptionRow, OWN } from '../../command.ts'
+import { confirmed, nameInQuestion } from '../../input/confirmation.ts'
+import { usage } from '../../failures.ts'
+import type { Session } from '../../session.ts'
+import { localTime, momentOf } from '../../input/times.ts'
+import { showOrWatch } from '../../output/watch.ts'
+import { VM } from '../arguments.ts'
+import { DETACH, runJob } from '../job.ts'
+import { refuseIf } from '../../../../protocols/outcome.ts'
+import { whyNotWholePoint } from '../../../rpc/exact-names.ts'
+
+/** The flags that select a recovery point. `choiceOf` reads them. */
+export const CHOICE_OPTIONS: readonly OptionRow[] = [
+  {
+    flags: '--at <time>',
+    summary: 'the newest point until then: 10:42, "2026-12-24 08:00", or 2h for two hours ago',
+  },
+  { flags: '--point <point>', summary: 'name of a snapshot, or id of a point' },
+]
+
+export const RESTORE_OPTIONS: readonly OptionRow[] = [
+  {
+    flags: '--as <name>',
+    summary: 'leave the VM as it is, and start a copy under this name, without a network',
+  },
+  { flags: '--no-memory', summary: 'boot the guest, also if the snapshot has its memory' },
+  DETACH,
+]
+
+export const VM_RESTORE_COMMANDS: readonly Command[] = [
+  {
+    name: 'vm points',
+    group: 'Go back in time',
+    summary: 'List the recovery points of a VM',
+    about: 'Every peer that can be reached is asked for those that it holds.',
+    arguments: [VM],
+    examples: [['vm points web', 'the oldest first']],
+    lists: true,
+    timeout: '30s',
+    run: (session) =>
+      // Scripts get the order in which the points were made, which holds even if a host's clock was wrong.
+      listPoints(session, 'point', (points) =>
+        session.output.isBrief ? points.toSorted((a, b) => Date.parse(a.at) - Date.parse(b.at)) : points,
+      ),
+  },
+  {
+    name: 'vm restore',
+    group: 'Go back in time',
+    summary: 'Take a VM back to an earlier time',
+    about:
+      'The guest is ended, and starts again if it ran. The state that it had becomes a snapshot. It gets the disks and the hardware ' +
+      'of that time; its name, labels and protection stay.',
+    arguments: [VM],
+    options: [...CHOICE_OPTIONS, ...RESTORE_OPTIONS],
+    destroys: { what: 'the present state of the VM, unless --as is given' },
+    examples: [
+      ['vm restore web --at 10:42', 'as it was then, after a question'],
+      ['vm restore web --at 2h --as web-old', 'a copy beside it, to look at'],
+    ],
+    ending: OWN,
+    timeout: '2h',
+    run: (session) =>
+      restore(
+        session,
+        choiceOf(session) ??
+          usage('say when, with --at or --point', `godwit vm points ${session.word('vm')}`),
+      ),
+  },
+  {
+    name: 'vm copy',
+    aliases: ['clone'],
+    group: 'Create and change',
+    summary: 'Make a new VM with the disks of another',
+    about:
+      'Both share the data that they have in common. The copy gets new MAC addresses and a new instance id, so cloud-init sets it up ' +
+      'again. It has no forwarded ports and no fixed addresses.',
+    arguments: [VM, { name: 'name', summary: 'of the new VM' }],
+    options: [...CHOICE_OPTIONS, { flags: '--no-start', summary: 'leave it off' }, DETACH],
+    examples: [['vm copy web web-2', 'as it is now, also while it runs']],
+    ending: OWN,
+    timeout: '2h',
+    run: (session) =>
+      runJob(session, 'vm.copy', {
+        name: session.word('vm'),
+        ...choiceOf(session),
+        as: session.word('name'),
+        start: session.values['start'] !== false,
+      }),
+  },
+]
+
+export function choiceOf(session: Session): Choice | undefined {
+  const at = session.text('at')
+  const point = session.text('point')
+  if (at === undefined) return point === undefined ? undefined : { point }
+  if (point !== undefined) usage('--at and --point each name a point: leave one out')
+  return { atMs: momentOf('--at', at, session.io.nowMs()) }
+}
+
+export async function restore(session: Session, choice: Choice, id?: string): Promise<number> {
+  const name = id ?? session.word('vm')
+  const as = session.text('as')
+  const { at, id: point, snapshot } = await session.get('point.show', { name, ...choice })
+  if (as !== undefined) return runJob(session, 'vm.copy', { name, point, as, isolated: true })
+  refuseIf(whyNotWholePoint(choice.point, { id: point, snapshot }))
+  const to = snapshot === '' ? localTime(at) : `${snapshot} of ${localTime(at)}`
+  const vm = await nameInQuestion(session, 'vm', name)
+  const question = `End the guest of ${vm}, and take it back to ${to}?`
+  if (!(await confirmed(session, `a restore over ${session.word('vm')}`, question))) return 1
+  return runJob(session, 'vm.restore', { name, point, memory: session.values['memory'] !== false })
+}
+
+export function listPoints(
+  session: Session,
+  kind: 'point' | 'snapshot',
+  arrange = (points: readonly PointView[]): readonly PointView[] => points,
+): Promise<number> {
+  return showOrWatch(session, kind, async () => {
+    const { asOf, value } = await session.ask('point.list', {
+      name: session.word('vm'),
+      snapshots: kind === 'snapshot',
+    })
+    const { missing, points } = value
+    const warnings =
+      missing.length > 0 ? [`points may be missing; not heard from: ${missing.join(', ')}`] : []
+    return { asOf, value: arrange(points), warnings }
+  })
+}

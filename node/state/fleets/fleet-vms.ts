@@ -1,0 +1,27 @@
+/** Finds a fleet's VMs in a site's state, and their user data. */
+import { fleetOfVm, type Member, type SiteFleet } from './site-fleets.ts'
+import type { SiteState, SiteVm } from '../site.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+
+export type Placed = { readonly member: Member; readonly vm: SiteVm }
+
+/** Returns the fleet's current VMs, without deleted or released VMs. */
+export const placedIn = ({ vms }: Pick<SiteState, 'vms'>, { members }: SiteFleet): Placed[] =>
+  members.flatMap((member) => {
+    const vm = vms[member.vm]
+    return vm === undefined || vm.deleting || member.phase === 'released' ? [] : [{ member, vm }]
+  })
+
+/**
+ * Returns the user data of the fleet's target revision, if it has the same text and the same versions of secrets as the
+ * VM's.
+ */
+export function userDataOfFleet(site: SiteState, vm: VmId): string | undefined {
+  const fleet = fleetOfVm(site, vm)
+  const { spec, userDataDigest } = JSON.parse(fleet?.head.target?.terms ?? '{}') as {
+    spec?: { cloudInit?: { userData: string } }
+    userDataDigest?: string
+  }
+  const isSame = fleet?.members.some((each) => each.vm === vm && each.has.userDataDigest === userDataDigest)
+  return isSame ? spec?.cloudInit?.userData : undefined
+}

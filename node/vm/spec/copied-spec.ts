@@ -1,0 +1,50 @@
+/** Builds the spec of a clone, which is made from a recovery point of another VM and may run beside that VM. */
+import type { VmSpec } from './spec.ts'
+import { whyUnreachable } from '../health.ts'
+import { isolatedSpec } from './isolated-spec.ts'
+import { withOwnVolumes } from '../volume-disks.ts'
+
+/**
+ * Returns the spec of a clone. A clone loses what only one VM can have: the devices, UUID, MAC and IP addresses,
+ * forwarded ports, and the meta data with the instance id. So cloud-init sets it up as a new machine. A clone provides
+ * no service, because clients would get its old data. It is not taken over by another site, because that has a price
+ * which nobody has accepted for it.
+ *
+ * The clone's name is appended to the names of its volumes. An isolated clone keeps much less (isolated-spec.ts).
+ */
+export function copiedSpec(original: VmSpec, name: string, isIsolated: boolean): VmSpec {
+  if (isIsolated) return isolatedSpec(original, name)
+  const { cloudInit, health, protect, ...spec } = original
+  delete spec.barred
+  delete spec.expendable
+  delete spec.services
+  delete spec.devices
+  spec.disks = withOwnVolumes(spec.disks, name)
+  if (spec.removedDisks) spec.removedDisks = withOwnVolumes(spec.removedDisks, undefined)
+  delete spec.uuid
+  const nics = spec.nics.map((nic) =>
+    Object.fromEntries(Object.entries(nic).filter(([key]) => !ADDRESSES.has(key))),
+  ) as VmSpec['nics']
+  // Drops the health checks whose port cannot be reached without the removed port forwards.
+  const checks = health?.checks.filter((check) => whyUnreachable(check, nics) === undefined) ?? []
+  return {
+    ...spec,
+    name,
+    nics,
+    ...(checks.length > 0 && { health: { ...health, checks } }),
+    dependsOn: [],
+    ...(spec.failover === 'site' && { failover: 'manual' }),
+    ...(protect && { protect }),
+    ...(cloudInit && { cloudInit: { userData: cloudInit.userData } }),
+  }
+}
+
+const ADDRESSES: ReadonlySet<string> = new Set([
+  'mac',
+  'forwards',
+  'address',
+  'address6',
+  'gateway',
+  'gateway6',
+  'nameServers',
+])
