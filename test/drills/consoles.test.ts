@@ -6,9 +6,9 @@ import { gzipSync } from 'node:zlib'
 import ava, { type ExecutionContext } from 'ava'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { built } from '../guest/server-image.ts'
-import { Browser } from './browser.ts'
+import { Browser } from './console/browser.ts'
 import { SmallGuests } from './small-guests.ts'
-import { CONSOLE, Ui } from './ui.ts'
+import { CONSOLE, Ui } from './console/ui.ts'
 
 const LIMIT_MS = 600_000
 /** Stops the shell on the serial port, and leaves the port to the test. */

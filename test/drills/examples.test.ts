@@ -15,7 +15,7 @@ import { freePorts, LAUNCHER, Mesh, must, type Peer, until } from '../e2e/suppor
 import { smallImage } from '../guest/server-image.ts'
 import { fromConda } from '../lab/conda.ts'
 import { openRegistry } from '../lab/registry.ts'
-import { Browser } from './browser.ts'
+import { Browser } from './console/browser.ts'
 
 const LIMIT_MS = 15 * 60_000
 const EXAMPLES = join(import.meta.dirname, '../../docs/examples')

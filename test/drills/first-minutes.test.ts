@@ -9,8 +9,8 @@ import { Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { useQemu10 } from '../guest/qemu-10.ts'
 import { serverImage } from '../guest/server-image.ts'
 import { Mirror } from '../lab/mirror.ts'
-import { Browser } from './browser.ts'
-import { CONSOLE, Ui } from './ui.ts'
+import { Browser } from './console/browser.ts'
+import { CONSOLE, Ui } from './console/ui.ts'
 
 const LIMIT_MS = 30 * 60_000
 useQemu10()

@@ -1,4 +1,4 @@
-/** A real peer whose data folder is not there yet. test/drills/encryption.test.ts has the same with LUKS and systemd. */
+/** A real peer whose data folder is not there yet. test/drills/disks/encryption.test.ts has the same with LUKS and systemd. */
 import {
   appendFileSync,
   mkdirSync,

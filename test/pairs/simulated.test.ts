@@ -1,4 +1,4 @@
-/** The pairs of tables.ts on simulated peers: a mesh for each action. test/drills/pairs.test.ts has the same with QEMU. */
+/** The pairs of tables.ts on simulated peers: a mesh for each action. test/drills/recovery/pairs.test.ts has the same with QEMU. */
 import test from 'ava'
 import type { SimHost } from '../../simulator/host.ts'
 import { coveringCases } from './cases.ts'

@@ -7,7 +7,7 @@ commands:
   godwit backup list /var/backups/godwit -c name,site,time,scheduled,added:
     before: lab until 'godwit backup list /var/backups/godwit | grep -w web'
   export AWS_ACCESS_KEY_ID=YOUR_ID AWS_SECRET_ACCESS_KEY=YOUR_SECRET: &bucket
-    lacks: an S3 server; test/drills/backups.test.ts writes backups to a bucket
+    lacks: an S3 server; test/drills/recovery/backups.test.ts writes backups to a bucket
   godwit vm backup web --to s3://acme/godwit --endpoint https://s3.example.com: *bucket
   godwit backup key s3://acme/godwit > bucket.key: *bucket
   godwit backup list s3://acme/godwit: *bucket

@@ -22,5 +22,5 @@ commands:
       echo '::respawn:/bin/busybox sleep 1000' > rootfs/etc/inittab
       tar -C rootfs -cJf rootfs.tar.xz .
   godwit image kernel: &kernel
-    lacks: Debian's package sources; test/drills/small-vm.test.ts runs such a container
+    lacks: Debian's package sources; test/drills/containers/small-vm.test.ts runs such a container
   godwit run sandbox --image nginx --isolation vm: *kernel

@@ -2,7 +2,7 @@ hosts: [quay]
 guest: none
 commands:
   apt install cryptsetup-bin clevis-systemd clevis-tpm2: &emulated
-    lacks: dm-crypt, a TPM and systemd; test/drills/encryption.test.ts types the command in an emulated host
+    lacks: dm-crypt, a TPM and systemd; test/drills/disks/encryption.test.ts types the command in an emulated host
   cryptsetup luksFormat /dev/sdb: *emulated
   cryptsetup open /dev/sdb godwit: *emulated
   mkfs.ext4 /dev/mapper/godwit: *emulated

@@ -11,9 +11,9 @@ before: |
   ssh root@mast 'godwit init --site hill && systemctl start godwit'
 commands:
   npm run package -- client:
-    lacks: the client package; test/drills/laptop.test.ts runs it
+    lacks: the client package; test/drills/access/laptop.test.ts runs it
   npm install -g ./dist/godwit-client-*.tgz:
-    lacks: the client package; test/drills/laptop.test.ts runs it
+    lacks: the client package; test/drills/access/laptop.test.ts runs it
   godwit login --name anna-laptop < token:
     before: ssh root@quay cat token > token
     eventually: true

@@ -3,9 +3,9 @@ hosts: []
 guest: small
 commands:
   npm run package -- amd64:
-    lacks: a checkout; test/drills/packages.test.ts installs the package that this makes
+    lacks: a checkout; test/drills/packages/packages.test.ts installs the package that this makes
   apt install ./dist/godwit_*_amd64.deb:
-    lacks: apt; test/drills/packages.test.ts installs the package
+    lacks: apt; test/drills/packages/packages.test.ts installs the package
   godwit vm ssh web -- 'echo "my only copy" > notes.txt && sync':
     # The small guest has no cloud-init to make this user. The guide to VMs logs in to a real Debian.
     before: |

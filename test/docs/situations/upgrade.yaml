@@ -1,7 +1,7 @@
 hosts: [quay]
 commands:
   apt install ./godwit_*_amd64.deb:
-    lacks: the Debian package; test/drills/packages.test.ts installs it
+    lacks: the Debian package; test/drills/packages/packages.test.ts installs it
   godwit raft list -c group,level:
     varies: '\d+'
   godwit peer list -c name,state,version:

@@ -1,4 +1,4 @@
-/** Site bb names a signer, and aa does not. test/drills/signers.test.ts has real peers and a real guest. */
+/** Site bb names a signer, and aa does not. test/drills/access/signers.test.ts has real peers and a real guest. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** The server of `godwit ui`, without a browser. test/drills/ui.test.ts has Chromium. */
+/** The server of `godwit ui`, without a browser. test/drills/console/ui.test.ts has Chromium. */
 import { EventEmitter, once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
 import test, { type ExecutionContext } from 'ava'

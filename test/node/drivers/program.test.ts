@@ -1,4 +1,4 @@
-/** Driver programs: their specs, the contract with a program in memory, and calls of small scripts. Real ones: test/drills/runtimes.test.ts. */
+/** Driver programs: their specs, the contract with a program in memory, and calls of small scripts. Real ones: test/drills/containers/runtimes.test.ts. */
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** Two networks with one key connect to a third one, on loopback. test/drills/clones.test.ts copies a real disk. */
+/** Two networks with one key connect to a third one, on loopback. test/drills/recovery/clones.test.ts copies a real disk. */
 import test, { type ExecutionContext } from 'ava'
 import { newPrivateKey, peerIdOf } from '../../../protocols/libp2p/identity.ts'
 import type { Network } from '../../../protocols/libp2p/node.ts'

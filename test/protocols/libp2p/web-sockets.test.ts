@@ -1,4 +1,4 @@
-/** Peers that reach each other only over HTTPS, on loopback. test/drills/port-443.test.ts has real proxies and a WAN. */
+/** Peers that reach each other only over HTTPS, on loopback. test/drills/networks/port-443.test.ts has real proxies and a WAN. */
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { connect, createServer } from 'node:net'

@@ -1,4 +1,4 @@
-/** The rules for the images of containers. test/drills/container-images.test.ts runs the programs. */
+/** The rules for the images of containers. test/drills/containers/container-images.test.ts runs the programs. */
 import test from 'ava'
 import { processOf } from '../../../node/vm/containers/container-process.ts'
 import type { VmSpec } from '../../../node/vm/spec/spec.ts'

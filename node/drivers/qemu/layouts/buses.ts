@@ -53,7 +53,7 @@ export function controllers(spec: VmSpec, { cloudInit }: MachinePaths): string[]
  * No disk gets an I/O thread, on any bus. Such a thread counts a request as done before it signals the request's
  * interrupt, which it puts off to the end of a batch (`defer_call`). A pause waits only for the requests, and then
  * closes the descriptor of the interrupt, under KVM as under TCG. The guest then waits for its disk for ever
- * (test/drills/pauses.test.ts). QEMU 10.0 does that, and the code of 11.1 is the same. QEMU 7.2 signals in time, but
+ * (test/drills/moves/pauses.test.ts). QEMU 10.0 does that, and the code of 11.1 is the same. QEMU 7.2 signals in time, but
  * aborts when an NBD client leaves such a disk.
  */
 export function diskDevice(spec: VmSpec, disk: SlottedDisk, drive: string): string[] {

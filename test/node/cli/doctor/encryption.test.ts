@@ -91,7 +91,7 @@ const FOLDERS: [layers: string, is: string, tree: Tree][] = [
 for (const [layers, is, tree] of FOLDERS)
   test(`a folder on ${layers} is ${is}`, (t) => t.like(encryptionOf(filesWith(tree), '/srv/godwit'), { is }))
 
-/** Linux 6.1 showed this in the last test of test/drills/encryption.test.ts. */
+/** Linux 6.1 showed this in the last test of test/drills/disks/encryption.test.ts. */
 const RECORDED: Tree = {
   '/proc/self/mountinfo': [
     '22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw',

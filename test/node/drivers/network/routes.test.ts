@@ -1,4 +1,4 @@
-/** The routes of a card through a move, and what a host or a plan is refused for. test/drills/routers.test.ts has the kernel's view. */
+/** The routes of a card through a move, and what a host or a plan is refused for. test/drills/networks/routers.test.ts has the kernel's view. */
 import test from 'ava'
 import { routeChanges, type Routes, routesOf } from '../../../../node/drivers/network/render/batches.ts'
 import { whyMalformed } from '../../../../node/drivers/network/render/plan-check.ts'

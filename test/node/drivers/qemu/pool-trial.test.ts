@@ -1,4 +1,4 @@
-/** The trial of a pool on a local file system. test/drills/nas.test.ts has file systems that lack something. */
+/** The trial of a pool on a local file system. test/drills/recovery/nas.test.ts has file systems that lack something. */
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'

@@ -1,4 +1,4 @@
-/** Pools on folders of the test, which go away by a rename. File systems that fill, hang and are unmounted: test/drills/pools.test.ts. */
+/** Pools on folders of the test, which go away by a rename. File systems that fill, hang and are unmounted: test/drills/disks/pools.test.ts. */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'

@@ -1,4 +1,4 @@
-/** The commands for ways in, rules and checks, typed at simulated peers. test/drills/network-access.test.ts sends real packets. */
+/** The commands for ways in, rules and checks, typed at simulated peers. test/drills/networks/network-access.test.ts sends real packets. */
 import { createPrivateKey, createPublicKey } from 'node:crypto'
 import test, { type ExecutionContext } from 'ava'
 import { diagnose, type Findings } from '../../../../node/features/networks/diagnosis.ts'

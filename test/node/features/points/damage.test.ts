@@ -1,4 +1,4 @@
-/** What operators are told of a damaged chunk that no other peer has. Real bad sectors: test/drills/bad-sectors.test.ts. */
+/** What operators are told of a damaged chunk that no other peer has. Real bad sectors: test/drills/disks/bad-sectors.test.ts. */
 import test from 'ava'
 import { SkippedParts, skippedIn } from '../../../../node/rpc/skipped-parts.ts'
 import type { StatusView } from '../../../../node/rpc/views.ts'

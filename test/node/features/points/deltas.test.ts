@@ -1,4 +1,4 @@
-/** Scheduled points with deltas in a simulated mesh. Real disks: test/node/drivers/qemu/deltas.test.ts. */
+/** Scheduled points with deltas in a simulated mesh. Real disks: test/node/drivers/qemu/merges/deltas.test.ts. */
 import test from 'ava'
 import { deltasOf } from '../../../../node/drivers/disks.ts'
 import { dueToResolve, mayResolveSlowly } from '../../../../node/features/points/host/delta-chains.ts'

@@ -1,4 +1,4 @@
-/** Snapshots that several VMs share. test/drills/snapshot-moments.test.ts holds real guests for them. */
+/** Snapshots that several VMs share. test/drills/recovery/snapshot-moments.test.ts holds real guests for them. */
 import test from 'ava'
 import { PointMesh } from './support.ts'
 

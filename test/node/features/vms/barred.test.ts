@@ -1,4 +1,4 @@
-/** Nothing starts a VM that is barred. test/drills/laptop.test.ts has the transfer that bars one. */
+/** Nothing starts a VM that is barred. test/drills/access/laptop.test.ts has the transfer that bars one. */
 import test from 'ava'
 import { simulated } from '../../../pairs/simulated.ts'
 

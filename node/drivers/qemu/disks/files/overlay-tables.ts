@@ -7,7 +7,7 @@
  *
  * QEMU's `preallocation=metadata` does the same, but for the whole of a large disk that is nearly empty. Its `lazy-refcounts` must not be
  * used: QEMU then writes a table before the data that it points to is synced, and after a power cut a block that was being rewritten
- * reads as zeros (test/drills/flushes.test.ts).
+ * reads as zeros (test/drills/disks/flushes.test.ts).
  */
 import type { Stats } from 'node:fs'
 import { type FileHandle, open, stat } from 'node:fs/promises'

@@ -1,4 +1,4 @@
-/** The tunnels of simulated peers. test/drills/tunnels.test.ts has real devices and NATs. */
+/** The tunnels of simulated peers. test/drills/networks/tunnels.test.ts has real devices and NATs. */
 import test from 'ava'
 import type { TunnelView } from '../../../../../node/rpc/operations/tunnels.ts'
 import { IDLE_MS } from '../../../../../node/features/networks/tunnels/path-rules.ts'
