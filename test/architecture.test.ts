@@ -237,6 +237,22 @@ function isAbove(imported: string, file: string): boolean {
   return rowOf(imported) >= rowOf(file) && rowOf(file) < ROOMS.length - 1
 }
 
+const sourcesByFolder = Map.groupBy(sources, (file) => dirname(file))
+
+/** Whether `file` belongs to a feature, and `path` is a file of another one. A context.ts is open to all that it concerns. */
+const isInnerFile = (path: string, file: string): boolean =>
+  featureOf(file) !== undefined &&
+  ![undefined, 'older-peers', featureOf(file)].includes(featureOf(path)) &&
+  !path.endsWith('/context.ts')
+
+/** Returns the files that the head of a feature's context.ts opens to other features. */
+function listedBy(feature: string): string[] {
+  const folder = `node/features/${feature}`
+  const head = readFileSync(join(root, folder, 'context.ts'), 'utf8')
+  const [, list = ''] = /Other features may import:([^]*?)\*\//.exec(head) ?? []
+  return (list.match(/[\w/-]+\.ts/g) ?? []).map((name) => `${folder}/${name}`)
+}
+
 const isCore = (file: string): boolean =>
   !file.startsWith('test/') && !ADAPTERS.test(file) && SHELLS[file] === undefined
 
@@ -306,6 +322,16 @@ const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
       .filter((path) => roomOf(path) === 'features' && !allowed.includes(featureOf(path) ?? ''))
       .map((path) => `${path} is not declared`)
   },
+  'a feature imports only the files that the context.ts of another feature lists': ({ file, own }) =>
+    own
+      .filter((path) => isInnerFile(path, file) && !listedBy(featureOf(path) ?? '').includes(path))
+      .map((path) => `${path} is not listed`),
+  'a feature lists only files that another feature imports': ({ file }) =>
+    (file.endsWith(`/${featureOf(file)}/context.ts`) ? listedBy(featureOf(file) ?? '') : [])
+      .filter((path) => !project.some((other) => other.own.includes(path) && isInnerFile(path, other.file)))
+      .map((path) => `no other feature imports ${path}`),
+  'a folder has at most 50 files': ({ file }) =>
+    (sourcesByFolder.get(dirname(file))?.indexOf(file) ?? 0) >= 50 ? ['group its folder by subject'] : [],
   'only the listed files import code for earlier releases': ({ file, own }) =>
     Object.entries(IMPORTERS)
       .filter(([folder]) => own.some((path) => path.startsWith(folder)))
@@ -392,6 +418,7 @@ test('the rules find what they forbid', (t) => {
     ['node/cluster/raft/a.ts', "import { b } from '../peers/b.ts'", /not below/],
     ['node/features/vms/a.ts', "import { b } from '../backups/b.ts'", /not declared/],
     ['node/features/vms/a.ts', "import { b } from '../context.ts'", /not declared/],
+    ['node/features/backups/a.ts', "import { b } from '../vms/b.ts'", /not listed/],
     ['node/api/a.ts', "import { b } from '../compose.ts'", /not below/],
     ['node/features/vms/a.ts', "import { b } from '../older-peers/b.ts'", /not among the importers/],
     ['node/features/older-peers/a.ts', "import { b } from '../vms/b.ts'", /not declared/],

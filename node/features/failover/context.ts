@@ -1,6 +1,9 @@
 /**
  * Defines the parts of the peer that the failover feature can use. The feature may import only the features that are
  * named here.
+ *
+ * Other features may import: lost-site/mesh-log.ts, lost-site/recovered.ts, lost-site/remains.ts,
+ * lost-site/removed-hosts.ts.
  */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfBackups } from '../backups/context.ts'

@@ -1,4 +1,10 @@
-/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
+/**
+ * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
+ *
+ * Other features may import: converted.ts, copy-views.ts, export-image.ts, keepers.ts, pull-plan.ts, pull.ts,
+ * search.ts, store/downloads.ts, store/incomplete-images.ts, store/quota.ts, store/references.ts, store/retention.ts,
+ * store/stored-chunks.ts, store/versions.ts.
+ */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'

@@ -1,4 +1,9 @@
-/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
+/**
+ * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
+ *
+ * Other features may import: costs.ts, host/bridge-map.ts, host/former-home.ts, host/live-checks.ts,
+ * host/standby-chunks.ts, planned-steps.ts, plans/plans.ts, recorded-moves.ts, start-here.ts.
+ */
 import type { Routine } from '../../base/routine.ts'
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfImages } from '../images/context.ts'

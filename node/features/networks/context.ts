@@ -1,4 +1,8 @@
-/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
+/**
+ * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
+ *
+ * Other features may import: addresses.ts, tunnels.ts.
+ */
 import type { Context as OfPeer, HandlersOf } from '../../toolkit/context.ts'
 import type { Tunnels } from './tunnels/tunnels.ts'
 import type { Routing } from './routing/routing.ts'

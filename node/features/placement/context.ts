@@ -1,4 +1,10 @@
-/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
+/**
+ * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
+ *
+ * Other features may import: choice.ts, drained.ts, earlier-steps.ts, host-abilities.ts, informed.ts, load.ts,
+ * offers.ts, placement-quota.ts, reachable-hosts.ts, rule-checks.ts, search.ts, site-needs.ts, site-snapshot.ts,
+ * sleep-placement.ts, terms.ts.
+ */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
 import type { SiteLoad } from '../../observation/history/site-load.ts'

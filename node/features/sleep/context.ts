@@ -1,4 +1,8 @@
-/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
+/**
+ * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
+ *
+ * Other features may import: records.ts.
+ */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfHosts } from '../hosts/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
