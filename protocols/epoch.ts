@@ -1,8 +1,7 @@
 /**
- * Epochs tell which grant (a host's right to run a VM) is the newer one (design.md, section 3). In an epoch `E.s`, `E`
- * is the mesh group's generation and the number of the VM's home site, and `s` is the site group's generation and the
- * number of the placement there. The four numbers are compared from left to right.
- * Invariant: no epoch is used twice.
+ * Epochs tell which grant is the newer one (design.md, section 3). In an epoch `E.s`, `E` is the mesh group's
+ * generation and the number of the VM's home site, and `s` is the site group's generation and the number of the
+ * placement there. The four numbers are compared from left to right. Invariant: no epoch is used twice.
  */
 import { integer, type Shape } from './shape.ts'
 import { GodwitError } from './errors.ts'

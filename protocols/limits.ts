@@ -53,8 +53,7 @@ export const WATCH_MS = 8_000
 /** The interval between probes of a watched site if either of the two sites is metered. */
 export const WATCH_METERED_MS = 45_000
 /**
- * The interval at which a peer compares its membership list and the sites' digests (their reports on VMs and hosts)
- * with a neighbour, while they change.
+ * The interval at which a peer compares its membership list and the sites' digests with a neighbour, while they change.
  */
 export const COMPARE_MS = 5_000
 /** Without a command for this long, the leader of the mesh slows its heartbeats down. */
@@ -847,10 +846,7 @@ export const SITE_LINKS_MAX = 8
  * arbitrary 64 peers.
  */
 export const IDLE_LINKS_SITES_MAX = 64
-/**
- * The most missed digests (the summaries that sites publish) in one answer. For sites with one host they take 40 KB, or
- * 0.1 s at 5 Mbit/s.
- */
+/** The most missed digests in one answer. For sites with one host they take 40 KB, or 0.1 s at 5 Mbit/s. */
 export const MISSED_DIGESTS_MAX = 128
 /** The number of days for which a peer publishes how full its disk was. */
 export const TREND_DAYS = 15

@@ -317,7 +317,7 @@ export class Cluster {
         host.remember(knownPeers(peers), logs)
         return start()
       }
-      // A host that rejoins after its removal keeps its store, which has its grants (its permissions to run VMs).
+      // A host that rejoins after its removal keeps its store, which has its grants.
       host.store.write(logs, true, () => {
         host.store = host.store.reopen()
         start()

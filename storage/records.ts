@@ -97,8 +97,8 @@ const grantShape = record(
     /** The host's boot id when the guest was last started. After a reboot of the host, `autostart` applies. */
     boot: text(64, 0),
     /**
-     * The index of the site's log from which this grant (the host's right to run the VM) was derived. An older state of
-     * that log does not change the grant.
+     * The index of the site's log from which this grant was derived. An older state of that log does not change the
+     * grant.
      */
     index: optional(integer(0, 2 ** 52)),
     /** The generation of the site's log to which `index` refers. */
@@ -111,8 +111,8 @@ const grantShape = record(
     /** When and how the guest first ran under this epoch. This is reported to the source of its move. */
     began: optional(began),
     /**
-     * Whether this host has already had the disks that this grant (its right to run the VM) names, in which case it
-     * never creates them again. Older releases do not write this field.
+     * Whether this host has already had the disks that this grant names, in which case it never creates them again.
+     * Older releases do not write this field.
      */
     made: optional(boolean),
     origin: optional(origin),
@@ -362,8 +362,8 @@ export function replacedIn(store: Pick<Store, 'recovered'>): Replaced | undefine
 }
 
 /**
- * Returns the write of the record `doubt/<vm>`: the VM's grant (its permission to run on this host) came with a data
- * folder that `peer replace` resumed, and its Raft group has not confirmed the grant since.
+ * Returns the write of the record `doubt/<vm>`: the VM's grant came with a data folder that `peer replace` resumed, and
+ * its Raft group has not confirmed the grant since.
  */
 export const unconfirmedOp = (vm: string): Op => ({
   kind: 'put',

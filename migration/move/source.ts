@@ -274,7 +274,7 @@ export type SourceEffect =
   | { readonly kind: 'promise'; readonly images: DiskState }
   /** The move is cancelled, so this host's promise not to run the VM is void, and the guest may run on this host again. */
   | { readonly kind: 'resume' }
-  /** The destination now owns the VM, so this host releases its grant (its right to run the VM) and its disks. */
+  /** The destination now owns the VM, so this host releases its grant and its disks. */
   | { readonly kind: 'release' }
 
 /** The number of failed attempts at live migration after which the cause counts as permanent, and the move is cancelled. */

@@ -84,8 +84,8 @@ export type Driver<Handle = unknown> = {
   /** The chunks in this driver's disks, which a move to this host therefore need not send. */
   readonly chunks?: Bases
   /**
-   * Gives the driver access to this host's grants (the records of the VMs that the host may run). The driver needs them
-   * if other programs can start its guests. It is called once, before `inspect`.
+   * Gives the driver access to this host's grants. The driver needs them if other programs can start its guests. It is
+   * called once, before `inspect`.
    */
   readonly follow?: (granted: Granted) => void
 }
@@ -99,13 +99,10 @@ export type Driver<Handle = unknown> = {
  */
 export type Capture = (vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment) => void
 
-/** A driver's view of the VMs that use the driver and that this host has a grant (the permission) to run. */
+/** A driver's view of the VMs that use the driver and that this host has a grant to run. */
 export type Granted = {
   vms(): readonly VmId[]
-  /**
-   * Returns a VM's grant (the record that entitles this host to run it), or undefined if the VM has none or is being
-   * deleted.
-   */
+  /** Returns a VM's grant, or undefined if the VM has none or is being deleted. */
   of(vm: VmId): { readonly epoch: Epoch; readonly spec: string } | undefined
   /** Returns the pool in the spec of a VM that is on this host or is moving to it. */
   readonly poolOf: (vm: VmId) => string | undefined

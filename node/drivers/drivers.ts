@@ -88,8 +88,8 @@ export class Drivers {
   }
 
   /**
-   * Returns the storage pool that a VM should be in. The spec in the grant (this host's record that it may run the VM)
-   * is preferred, because a running guest still has the older spec of its start.
+   * Returns the storage pool that a VM should be in. The spec in the grant is preferred, because a running guest still
+   * has the older spec of its start.
    */
   readonly poolOf: Granted['poolOf'] = (vm) => poolIn(this.#grantOf(vm) ?? this.#storedOf(vm))
 

@@ -1,7 +1,6 @@
 /**
  * The part of a driver (driver.ts) that starts, finds and ends guests. Every implementation passes contract/cases.ts.
- * It knows nothing of grants (this host's rights to run VMs): the reconciler (node/reconcile/) checks them before it
- * calls `start`.
+ * It knows nothing of grants: the reconciler (node/reconcile/) checks them before it calls `start`.
  */
 import type { VmId } from '../../protocols/ids.ts'
 import type { Epoch } from '../../protocols/epoch.ts'

@@ -280,10 +280,7 @@ export class Observation {
     this.#missed.refresh(author, done)
   }
 
-  /**
-   * Returns a VM's ownership epoch, as text, from the second newest digest (summary of VMs and hosts) that the site has
-   * published.
-   */
+  /** Returns a VM's ownership epoch, as text, from the second newest digest that the site has published. */
   earlierEpoch(site: string, vm: VmId): string | undefined {
     return earlierEpoch(this.#reports, site, vm)
   }
@@ -435,9 +432,8 @@ export class Observation {
   }
 
   /**
-   * Whether all peers should hold the digest (the site's report on its VMs and hosts) that this peer last published.
-   * This peer ranks its own digests as every peer does. So if it holds another digest, such as a former leader's, the
-   * other peers do too.
+   * Whether all peers should hold the digest that this peer last published. This peer ranks its own digests as every
+   * peer does. So if it holds another digest, such as a former leader's, the other peers do too.
    */
   #isHeldByAll(): boolean {
     const held = this.#reports.digests.get(this.#config.identity.site)

@@ -326,7 +326,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
   return before === undefined || factsOf(before) !== factsOf(after)
 }
 
-/** The observations that a digest (a site's report on its VMs and hosts) needs besides the site's Raft state. */
+/** The observations that a digest needs besides the site's Raft state. */
 export type Seen = {
   readonly isAlive: (peer: PeerId) => boolean
   readonly stateOf: (vm: VmId, host: PeerId) => Pick<Digest['vms'][number], 'state' | 'why' | keyof VmMarks>

@@ -46,10 +46,7 @@ type Beat = {
    * change is pending.
    */
   changeMs: number
-  /**
-   * The time until which the digests (the site's published summaries) sent so far have used up the site's share of the
-   * bandwidth.
-   */
+  /** The time until which the digests sent so far have used up the site's share of the bandwidth. */
   paidMs: number
   spacingMs: number
   sequence: number
@@ -59,8 +56,8 @@ export type Event =
   /** A tick comes at least every HURRY_MS. `isLeader` says whether this peer leads its site's group. */
   | { readonly kind: 'tick'; readonly nowMs: number; readonly isLeader: boolean }
   /**
-   * The content of this peer's telemetry sample and of its site's digest (the summary of its VMs and hosts) has
-   * changed, or with `only` that of the digest alone.
+   * The content of this peer's telemetry sample and of its site's digest has changed, or with `only` that of the digest
+   * alone.
    */
   | { readonly kind: 'changed'; readonly nowMs: number; readonly only?: 'digest' }
   | {
@@ -126,8 +123,8 @@ export function step(schedule: Schedule, event: Event, dice: Dice): Effect[] {
     }
     return []
   }
-  // Only the leader publishes the site's digest (its summary of VMs and hosts). On a follower the digest stays due, so
-  // a new leader publishes one at its next tick.
+  // Only the leader publishes the site's digest. On a follower the digest stays due, so a new leader publishes one at
+  // its next tick.
   const beats = event.isLeader ? (['sample', 'digest'] as const) : (['sample'] as const)
   return beats.flatMap((kind) => {
     const beat = schedule[kind]
@@ -135,8 +132,7 @@ export function step(schedule: Schedule, event: Event, dice: Dice): Effect[] {
     if (!isTime && event.nowMs < beat.changeMs) return []
     beat.lastMs = event.nowMs
     beat.changeMs = Infinity
-    // A digest (the site's report to the mesh) that is due early may turn out unchanged and not be sent, so it does not
-    // delay the regular digest here.
+    // A digest that is due early may turn out unchanged and not be sent, so it does not delay the regular digest here.
     if (isTime || kind === 'sample') beat.nextMs = event.nowMs + varied(beat.periodMs, dice)
     return [{ kind, sequence: ++beat.sequence, early: !isTime }]
   })

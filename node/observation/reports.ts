@@ -20,7 +20,7 @@ export type Reports = {
   readonly digests: Map<string, Received<Report>>
   /** The second newest digest of each site. */
   readonly earlierDigests: Map<string, Report>
-  /** A counter that rises whenever a new version of a site's digest (its summary of VMs and hosts) is accepted. */
+  /** A counter that rises whenever a new version of a site's digest is accepted. */
   changes: number
 }
 /** A digest as it arrived. A compact digest is unpacked when it is first read. */
@@ -29,10 +29,7 @@ type Report = Pick<Digest, 'author' | 'life' | 'sequence' | 'site' | 'term' | 'w
   readonly leaderless?: boolean
   readonly quiet?: boolean
   readonly frame?: Uint8Array
-  /**
-   * The site's unpacked digest (its report on its VMs and hosts): undefined until it is first read, and null if it
-   * cannot be unpacked.
-   */
+  /** The site's unpacked digest: undefined until it is first read, and null if it cannot be unpacked. */
   digest?: Digest | null
 }
 export type SeenDigest = {
@@ -82,7 +79,7 @@ export function receiveCompactDigest(reports: Reports, frame: Uint8Array, arriva
 function receiveReport(reports: Reports, report: Report, arrival: Arrival): Verdict {
   const last = reports.digests.get(report.site)?.value
   // A host that reports a missing leader may itself have been cut off. The Raft term then stays the same, so between
-  // its digest (its report on the site) and the leader's, the later arrival wins.
+  // its digest and the leader's, the later arrival wins.
   const isDisputed = (last?.leaderless ?? false) !== (report.leaderless ?? false)
   const order = ({ leaderless, life, quiet, sequence, term, wallMs = 0 }: Report, atMs: number): number[] => [
     term,
@@ -200,8 +197,8 @@ export function digestOf(
   if (last === undefined || digest === undefined) return undefined
   const ageMs = nowMs - last.atMs
   const { author, everyMs, quiet } = last.value
-  // If the author of a site's digest (its report on VMs and hosts) is gone, the site's next leader publishes at once.
-  // So an unreachable author means that a digest is missing.
+  // If the author of a site's digest is gone, the site's next leader publishes at once. So an unreachable author means
+  // that a digest is missing.
   const isMissing = !isReachable(author) || (quiet !== true && ageMs > 3 * everyMs)
   return { digest, ageMs, stale: ageMs > STALE_MS && isMissing }
 }

@@ -285,7 +285,7 @@ export class Guests {
 
   /**
    * Returns the images that the VM's disks, or its synchronous copy on this host, were made from and no longer need. A
-   * newer grant (the record that lets this host run the VM) may name them again.
+   * newer grant may name them again.
    */
   outgrown(vm: VmId): readonly ImageId[] {
     const own = this.#ports.drivers.disks.outgrown?.(vm) ?? []
@@ -434,8 +434,8 @@ export class Guests {
   }
 
   /**
-   * Returns the evidence by which a peer whose data folder was replaced confirms the grants (its rights to run VMs)
-   * that are stored in that folder.
+   * Returns the evidence by which a peer whose data folder was replaced confirms the grants that are stored in that
+   * folder.
    */
   #evidence(): Evidence {
     const { agreement, changed } = this.#deps
@@ -492,8 +492,8 @@ export class Guests {
   }
 
   /**
-   * Returns the epoch of a record that ends older grants (permissions to run the VM). That record says that the VM
-   * belongs to another site, or that another host of this site has deleted it.
+   * Returns the epoch of a record that ends older grants. That record says that the VM belongs to another site, or that
+   * another host of this site has deleted it.
    */
   #endedUnder(vm: VmId): Epoch | undefined {
     const { mesh, site } = this.#deps.agreement

@@ -123,8 +123,8 @@ function groupsWith(logs: Logs, tie: Tie): Groups {
 }
 
 /**
- * Returns the other VMs in the group of a tie (an `apart` or `together` rule), and the host's `place` for that rule:
- * the host itself, its label value, or its site.
+ * Returns the other VMs in the group of a tie, and the host's `place` for that rule: the host itself, its label value,
+ * or its site.
  */
 export function groupAt(
   host: Host,

@@ -134,7 +134,7 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
 
 /**
  * Shuts a guest down for a stop, a deletion, an update or the host's own shutdown. The shutdown goes ahead even if it
- * cannot be recorded, because the VM's grant (this host's record of the VM) already says what follows it.
+ * cannot be recorded, because the VM's grant already says what follows it.
  */
 export function powerOff(
   local: LocalVm,
@@ -222,9 +222,9 @@ export function guestBegan(
 }
 
 /**
- * Returns the images that are needed to make the disks named in the VM's grant (this host's right to run it). Disks
- * that are on this host already, as the VM's own or as its synchronous copy, may no longer need their images after an
- * overlay merge. Those images may be gone from all peers, so they are never requested.
+ * Returns the images that are needed to make the disks named in the VM's grant. Disks that are on this host already, as
+ * the VM's own or as its synchronous copy, may no longer need their images after an overlay merge. Those images may be
+ * gone from all peers, so they are never requested.
  */
 function grantedImages({ grant, vm }: LocalVm, { deps, disks }: ActionPorts): DiskState {
   if (grant === undefined) return []
@@ -234,8 +234,8 @@ function grantedImages({ grant, vm }: LocalVm, { deps, disks }: ActionPorts): Di
 }
 
 /**
- * Whether the disks named by the VM's grant (its permission to run here) must come from this host's synchronous copy.
- * The images of such a grant lack what the guest has written since the copy was made.
+ * Whether the disks named by the VM's grant must come from this host's synchronous copy. The images of such a grant
+ * lack what the guest has written since the copy was made.
  */
 const isFromCopy = (grant: Grant, deps: ActionPorts['deps']): boolean =>
   grant.origin?.isCopy === true || deps.hasTakenCopy(grant)
@@ -271,8 +271,8 @@ function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Rou
   const { vm, grant } = local
   const origin = grant?.origin
   if (grant !== undefined && !disks.has(vm) && isFromCopy(grant, deps)) {
-    // The VM's grant (this host's permission to run it) may name more disks than the synchronous copy has, and the
-    // images of those disks have not been fetched yet.
+    // The VM's grant may name more disks than the synchronous copy has, and the images of those disks have not been
+    // fetched yet.
     local.hasImages = false
     return yield* steps.wait<void>(vm, 'copy.promote', (done) => deps.promoteCopy(grant, done))
   }
@@ -286,10 +286,7 @@ function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Rou
   yield* waitFor((done) => disks.prepare(vm, sourcesOf(grant), done, variables, origin.id))
 }
 
-/**
- * Makes the disks that the VM's grant (its permission to run on this host) names, if the VM was never started on this
- * host or its disks here are stale.
- */
+/** Makes the disks that the VM's grant names, if the VM was never started on this host or its disks here are stale. */
 export function* makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch): Routine {
   if (match === 'current') return
   if (areOutOfReach(match)) refuse({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST.why })

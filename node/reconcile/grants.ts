@@ -28,8 +28,8 @@ import { areDisksOf } from '../vm/disk-state.ts'
 import { keeping, keptIn, type LocalVm, NO_FAILURES } from './local-vm.ts'
 
 /**
- * Loads the records that were on disk when the store was opened: grants (rights to run a VM), promises never to run a
- * VM again under an epoch, and the records of incoming and outgoing moves.
+ * Loads the records that were on disk when the store was opened: grants, promises never to run a VM again under an
+ * epoch, and the records of incoming and outgoing moves.
  */
 export function recover(store: Store, local: (vm: VmId) => LocalVm): void {
   for (const [, value] of store.recovered(key('grant'))) {
@@ -57,11 +57,10 @@ type Ports = {
   /** Writes and syncs the operations, with a deadline. `done` is not called once the peer has stopped. */
   write(vm: VmId, ops: readonly Op[], done: Done<void>): void
   readonly events: Events
-  /** Whether the disks that a grant (the record that lets this host run a VM) names are on this host. */
+  /** Whether the disks that a grant names are on this host. */
   hasDisks(grant: Grant): boolean
   /**
-   * Called after the write of a grant (the right to run a VM) has succeeded or failed, and after a promise not to run
-   * the VM again was deleted.
+   * Called after the write of a grant has succeeded or failed, and after a promise not to run the VM again was deleted.
    */
   written(local: LocalVm, outcome: Outcome<void>): void
 }
@@ -74,7 +73,7 @@ export class Grants {
     this.#ports = ports
   }
 
-  /** Whether no grant (this host's right to run a VM) is being written to disk. */
+  /** Whether no grant is being written to disk. */
   get isSettled(): boolean {
     return this.#writing.size === 0
   }
@@ -83,10 +82,7 @@ export class Grants {
     return this.#writing.has(vm)
   }
 
-  /**
-   * Writes a grant (this host's right to run a VM) to disk. Does nothing during another write for the VM, because
-   * reconciliation calls it again.
-   */
+  /** Writes a grant to disk. Does nothing during another write for the VM, because reconciliation calls it again. */
   save(local: LocalVm, terms: Grant, saved?: () => void): void {
     const { vm } = local
     const rest = local.grant === undefined ? local.arrival?.rest : undefined
@@ -103,10 +99,7 @@ export class Grants {
     })
   }
 
-  /**
-   * Writes the VM's grant (the record that entitles this host to run it) again if the state of the guest or disks that
-   * it records has changed.
-   */
+  /** Writes the VM's grant again if the state of the guest or disks that it records has changed. */
   update(local: LocalVm): void {
     const { grant } = local
     if (grant === undefined) return
@@ -121,8 +114,8 @@ export class Grants {
   }
 
   /**
-   * Whether disks were made that the VM's grant (this host's stored right to run it) does not record yet. No guest
-   * starts on them until the grant records them.
+   * Whether disks were made that the VM's grant does not record yet. No guest starts on them until the grant records
+   * them.
    */
   hasUnrecordedDisks({ grant }: LocalVm): boolean {
     return grant !== undefined && grant.made !== true && this.#ports.hasDisks(grant)
@@ -133,8 +126,8 @@ export class Grants {
     if (isOfNewEpoch(local, grant)) {
       const { vm, name, epoch } = grant
       this.#ports.events.record('vm-granted', { vm, name, epoch: printEpoch(epoch) })
-      // The VM's failures and shutdown are forgotten, because they happened under its old grant (this host's right to
-      // run it) and say nothing about the new grant.
+      // The VM's failures and shutdown are forgotten, because they happened under its old grant and say nothing about
+      // the new grant.
       Object.assign(local, { ...NO_FAILURES, hasImages: false, ...keptIn(grant) })
     }
     // A new disk update from the VM's fleet resets the VM's failures, so that a rollback does not wait for the backoff
@@ -211,9 +204,8 @@ export class Grants {
   }
 
   /**
-   * Replaces the grant (this host's permission to run the VM) by a permanent promise not to run it under that epoch.
-   * After a restart the log is replayed, and passes through the state in which the VM was placed here: without the
-   * promise the VM would be started again.
+   * Replaces the grant by a permanent promise not to run it under that epoch. After a restart the log is replayed, and
+   * passes through the state in which the VM was placed here: without the promise the VM would be started again.
    */
   delete(local: LocalVm, done: Done<void>): void {
     const { vm, grant } = local
@@ -253,8 +245,8 @@ const isOfNewEpoch = ({ grant: held }: LocalVm, grant: Grant): boolean =>
   held === undefined || compareEpochs(held.epoch, grant.epoch) !== 0
 
 /**
- * Whether the disks that were made under the present grant (this host's right to run the VM) are also those of the next
- * grant. A new epoch alone does not change a VM's disks, but a restore or a move does.
+ * Whether the disks that were made under the present grant are also those of the next grant. A new epoch alone does not
+ * change a VM's disks, but a restore or a move does.
  */
 const hadDisks = ({ grant: held }: LocalVm, next: Grant): boolean =>
   held?.made === true && areDisksOf(next, imagesOf(held.disks), held.origin?.id)

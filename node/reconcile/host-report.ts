@@ -23,10 +23,7 @@ import type { Vms } from './vms.ts'
 import { inOrder } from '../base/tasks.ts'
 import { transition } from '../state/site-commands/transitions.ts'
 
-/**
- * The fields of a grant (a host's record of its right to run a VM) that the mesh's group needs. A site's group needs
- * the VM's whole record.
- */
+/** The fields of a grant that the mesh's group needs. A site's group needs the VM's whole record. */
 type Held = Pick<Grant, 'vm' | 'epoch' | 'disks'>
 type HeldInSite = Held & WholeRecord
 
@@ -44,8 +41,8 @@ export function presentToSite(
 }
 
 /**
- * Returns what this host reports to a recovered log for a grant (its stored right to run a VM): the grant's record of
- * the VM, merged with the record in the site's log.
+ * Returns what this host reports to a recovered log for a grant: the grant's record of the VM, merged with the record
+ * in the site's log.
  */
 export const reportOf = ({ site }: Agreement, grant: Grant): HeldInSite => ({
   ...mergeGrant(site.state, grant),
@@ -63,9 +60,8 @@ type Dependencies = {
 }
 
 /**
- * Whether a VM's grant (its stored permission to run here) has changes that a recovered log lacks, under the same
- * epoch. Such a grant does not follow the log until this host has proposed it to the recovered group, so that nothing
- * that this host has applied is undone.
+ * Whether a VM's grant has changes that a recovered log lacks, under the same epoch. Such a grant does not follow the
+ * log until this host has proposed it to the recovered group, so that nothing that this host has applied is undone.
  */
 export function isAheadOfLog(
   {
@@ -93,15 +89,14 @@ export class HostReport {
   readonly #deps: Dependencies
   readonly #inProgress = { mesh: false, site: false }
   /**
-   * For each Raft group, the generation to which this host has presented its grants (its rights to run VMs) without
-   * being able to declare the list complete.
+   * For each Raft group, the generation to which this host has presented its grants without being able to declare the
+   * list complete.
    */
   readonly #incomplete = { mesh: 0, site: 0 }
   /**
-   * The reason for reporting this host's grants (its records of the VMs that it may run) again, although the site's
-   * group did not ask for them. `replaced` means that another generation's log has replaced this peer's. `started`
-   * means that this may have happened before the peer's restart; then the grants are reported only to a recovered
-   * group.
+   * The reason for reporting this host's grants again, although the site's group did not ask for them. `replaced` means
+   * that another generation's log has replaced this peer's. `started` means that this may have happened before the
+   * peer's restart; then the grants are reported only to a recovered group.
    */
   #repetition: 'started' | 'replaced' | undefined = 'started'
 
@@ -110,8 +105,8 @@ export class HostReport {
   }
 
   /**
-   * Reports this host's grants (its records of the VMs that it may run) to a recovered Raft group that is waiting for
-   * them. It is called repeatedly until the mesh's and the site's groups have them all.
+   * Reports this host's grants to a recovered Raft group that is waiting for them. It is called repeatedly until the
+   * mesh's and the site's groups have them all.
    */
   update(): void {
     const { agreement, self, unconfirmedGrants, vms } = this.#deps
@@ -153,9 +148,9 @@ export class HostReport {
   }
 
   /**
-   * Returns this host's promises not to run a VM again, for VMs whose grants (rights to run them) it has given up. If a
-   * VM was passed on to a host that is silent now, or was deleted, only the promise shows that older grants are void.
-   * Without the promise, the recovered Raft group would let an earlier host run the VM again.
+   * Returns this host's promises not to run a VM again, for VMs whose grants it has given up. If a VM was passed on to
+   * a host that is silent now, or was deleted, only the promise shows that older grants are void. Without the promise,
+   * the recovered Raft group would let an earlier host run the VM again.
    */
   #givenUp(): HolderPromise[] {
     const { vms } = this.#deps
@@ -163,9 +158,9 @@ export class HostReport {
   }
 
   /**
-   * Returns this host's grants (permissions to run VMs) that the site's Raft group lacks. A VM that now belongs to
-   * another site is left to that site. A group that was never recovered has lost nothing: it lacks only the VMs that
-   * were created in a competing recovery that lost to it.
+   * Returns this host's grants that the site's Raft group lacks. A VM that now belongs to another site is left to that
+   * site. A group that was never recovered has lost nothing: it lacks only the VMs that were created in a competing
+   * recovery that lost to it.
    */
   #unknownToSite(): HeldInSite[] {
     const { mesh, site } = this.#deps.agreement
@@ -207,9 +202,9 @@ export class HostReport {
   }
 
   /**
-   * Returns the grants (this host's records of the VMs that it may run) that it may report to a recovered Raft group.
-   * An unconfirmed grant came with a replaced data folder. If its guest does not run and the site has no record of the
-   * VM, the VM was probably deleted since, so that grant is left out.
+   * Returns the grants that it may report to a recovered Raft group. An unconfirmed grant came with a replaced data
+   * folder. If its guest does not run and the site has no record of the VM, the VM was probably deleted since, so that
+   * grant is left out.
    */
   #grants(): Grant[] {
     const { agreement, unconfirmedGrants, vms } = this.#deps
@@ -218,8 +213,8 @@ export class HostReport {
   }
 
   /**
-   * Proposes this host's grants (its records of the VMs that it may run) to a recovered Raft group one after another,
-   * and declares the list complete only after all were accepted.
+   * Proposes this host's grants to a recovered Raft group one after another, and declares the list complete only after
+   * all were accepted.
    */
   #present<H>(
     group: 'mesh' | 'site',

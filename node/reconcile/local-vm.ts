@@ -17,10 +17,7 @@ export type LocalVm = {
   grant: Grant | undefined
   /** This host's promise never to run the VM again under an epoch. It takes effect at once, before it is on disk. */
   promise: HolderPromise | undefined
-  /**
-   * The record of an incoming move. While the VM has no grant (permission to run) here, all its files on this host
-   * belong to that move.
-   */
+  /** The record of an incoming move. While the VM has no grant here, all its files on this host belong to that move. */
   arrival: Arrival | undefined
   /** The local record of the VM's newest move from this host, with the data that the source needs after a restart. */
   moveNote: MoveNote | undefined
@@ -63,7 +60,7 @@ export type LocalVm = {
   hasPoweredOff: boolean
   /** The state in which a move has brought a paused or sleeping guest, until the guest is started or woken here. */
   broughtAs: 'paused' | 'asleep' | undefined
-  /** The guest's first run under the ownership epoch of this host's grant (its right to run the VM). */
+  /** The guest's first run under the ownership epoch of this host's grant. */
   began: Began | undefined
   /** The host's boot id, set when this process starts or wakes the guest. */
   boot: string | undefined
@@ -133,10 +130,7 @@ export const newLocalVm = (vm: VmId): LocalVm => ({
   waitingSinceMs: 0,
 })
 
-/**
- * Returns the state of the guest that the VM's grant (its stored permission to run on this host) has preserved across a
- * restart of the peer.
- */
+/** Returns the state of the guest that the VM's grant has preserved across a restart of the peer. */
 export const keptIn = ({
   began,
   rest,
@@ -148,8 +142,7 @@ export const keptIn = ({
 })
 
 /**
- * Returns a grant (the record that entitles this host to run the VM) of the present epoch, updated with this process's
- * state of the guest. It is the reverse of `keptIn`.
+ * Returns a grant of the present epoch, updated with this process's state of the guest. It is the reverse of `keptIn`.
  */
 export function keeping(local: LocalVm, { began: _began, rest: _rest, ...grant }: Grant): Grant {
   const { began, boot = grant.boot, hasPoweredOff, broughtAs } = local
@@ -168,8 +161,8 @@ export const hasSpec = (machine: Machine | undefined): machine is Machine & { sp
   machine?.spec !== undefined
 
 /**
- * Returns a VM's id and name for events. An incoming guest has no grant (permission to run here) until its move is
- * committed, so the name may come from its machine.
+ * Returns a VM's id and name for events. An incoming guest has no grant until its move is committed, so the name may
+ * come from its machine.
  */
 export const named = ({ vm, grant, machine }: LocalVm): { vm: VmId; name: string } => ({
   vm,

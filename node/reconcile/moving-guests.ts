@@ -35,10 +35,7 @@ type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'pendingWork' | '
   isUnknown(vm: VmId): boolean
   readonly whileAlone: Dependencies['whileAlone']
   readonly cards: Pick<Dependencies, 'readyCards' | 'steer'>
-  /**
-   * Makes the disks that are named in the VM's grant (this host's permission to run it), unless this host already has
-   * them.
-   */
+  /** Makes the disks that are named in the VM's grant, unless this host already has them. */
   makeDisks(local: LocalVm): Routine
 }
 
@@ -130,10 +127,10 @@ export class MovingGuests {
   }
 
   /**
-   * Promises never to run the VM again under the epoch of its grant (this host's right to run it). Only the committed
-   * cancel of move `m` voids the promise, so a promise for another move is refused. The second promise for a move, made
-   * in another generation of the log, names no generation, because the destination may accept either offer of the VM.
-   * Calls `done` with the promise as it is on disk.
+   * Promises never to run the VM again under the epoch of its grant. Only the committed cancel of move `m` voids the
+   * promise, so a promise for another move is refused. The second promise for a move, made in another generation of the
+   * log, names no generation, because the destination may accept either offer of the VM. Calls `done` with the promise
+   * as it is on disk.
    */
   promise(vm: VmId, offer: Offer, done: Done<HolderPromise>): void {
     this.#whileFree(vm, done, (local) => {

@@ -13,10 +13,7 @@ import { because, type Cause, type Reason } from '../../protocols/causes.ts'
 /** The VM's desired state, and this host's right to run it. */
 export type Wanted = {
   readonly wanted: 'running' | 'stopped'
-  /**
-   * The ownership epoch in this host's grant (the record on disk that entitles it to run the VM), or undefined if it
-   * has no grant.
-   */
+  /** The ownership epoch in this host's grant, or undefined if it has no grant. */
   readonly grant: Epoch | undefined
   /** The epoch under which this host has promised never to run the VM again. */
   readonly promised: Epoch | undefined
@@ -41,16 +38,13 @@ export type Wanted = {
    */
   readonly held?: 'waits' | 'ours' | 'void' | undefined
   /**
-   * Why the VM's grant (its permission to run on this host) may be outdated: it came with a replaced data folder, which
-   * may have lost this host's promise not to run the VM again.
+   * Why the VM's grant may be outdated: it came with a replaced data folder, which may have lost this host's promise
+   * not to run the VM again.
    */
   readonly whyUnconfirmed?: string | undefined
   /** Why a VM that is being deleted must keep its grant for now: another site could still take it over. */
   readonly whyLeased?: Reason | undefined
-  /**
-   * Whether the VM's files here are the leftovers of a cancelled move, and this host has no grant (right to run the
-   * VM).
-   */
+  /** Whether the VM's files here are the leftovers of a cancelled move, and this host has no grant. */
   readonly abandoned?: boolean
   /** Whether the VM's disks are to be made from a recovery point, or updated by its fleet. */
   readonly hasOrigin?: boolean
@@ -66,13 +60,13 @@ export type Wanted = {
 /** The VM's actual state on this host. */
 export type Actual = {
   readonly machine: { readonly state: 'running' | 'paused' | 'held'; readonly epoch: Epoch } | undefined
-  /** How the disks on this host compare with the disks that the grant (the record that lets this host run the VM) names. */
+  /** How the disks on this host compare with the disks that the grant names. */
   readonly disks: DiskMatch
-  /** Whether this host has every chunk of the images in the VM's grant (its permission to run here). */
+  /** Whether this host has every chunk of the images in the VM's grant. */
   readonly images: boolean
   /**
-   * Set if the grant (the record that lets this host run the VM) has a fleet's disk update that is not applied yet.
-   * `ready` means that the update's images are here.
+   * Set if the grant has a fleet's disk update that is not applied yet. `ready` means that the update's images are
+   * here.
    */
   readonly renewal?: 'unfetched' | 'ready' | undefined
 }
@@ -85,7 +79,7 @@ export type Operation = {
     | 'power-off'
     /** Fetches the images of the VM's disks. */
     | 'fetch'
-    /** Sets the VM's stale disks aside and keeps them. This host's grant (its right to run the VM) stays. */
+    /** Sets the VM's stale disks aside and keeps them. This host's grant stays. */
     | 'archive-stale-disks'
     /** Makes the missing disks from their images. */
     | 'prepare'
@@ -94,11 +88,11 @@ export type Operation = {
     | 'start'
     /** Resumes a guest whose memory is held here after a move. */
     | 'wake'
-    /** Deletes the VM's disks and its grant (its permission to run on this host). */
+    /** Deletes the VM's disks and its grant. */
     | 'remove'
     /** Deletes the leftovers of a cancelled move. */
     | 'clear'
-    /** Archives the VM's disks on this host, and ends the host's grant (its right to run the VM). */
+    /** Archives the VM's disks on this host, and ends the host's grant. */
     | 'archive-and-release'
     | 'none'
   /** The reason, as text for operators. It is empty when nothing is left to do. */
@@ -135,8 +129,8 @@ const RULES: readonly Rule[] = [
   },
   { when: (w, a) => w.deleting && isAlive(a), does: 'kill', why: 'it is being deleted' },
   { when: (w) => w.whyLeased !== undefined && !isPlacedElsewhere(w), does: 'none', why: (w) => w.whyLeased },
-  // Keep the grant (this host's record of its right to run the VM) while the folder of disks is missing. Without the
-  // grant, disks that return with their mount would belong to nothing, and never become a recovery point.
+  // Keep the grant while the folder of disks is missing. Without the grant, disks that return with their mount would
+  // belong to nothing, and never become a recovery point.
   {
     when: (w, a) => isPlacedElsewhere(w) && a.disks === 'unknown',
     does: 'none',
@@ -156,8 +150,8 @@ const RULES: readonly Rule[] = [
   { when: (w) => w.deleting, does: 'remove', why: 'it is being deleted' },
   { when: (w) => w.moving, does: 'none', why: 'it is being moved' },
 
-  // Only a replicated record ends this host's grant (its right to run the VM). The host's promise during a move not to
-  // run the VM again does not, because the guest continues on these disks if the move is cancelled.
+  // Only a replicated record ends this host's grant. The host's promise during a move not to run the VM again does not,
+  // because the guest continues on these disks if the move is cancelled.
   { when: (w) => isPlacedElsewhere(w), does: 'archive-and-release', why: lacksRight },
   { when: (w) => lacksRight(w) !== undefined, does: 'none', why: lacksRight },
 

@@ -66,10 +66,7 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
   }
 }
 
-/**
- * Returns the view of a VM that the site's log places here, although this host may not store a grant (the right to run
- * it).
- */
+/** Returns the view of a VM that the site's log places here, although this host may not store a grant. */
 function viewUnproven(vm: VmId, local: LocalVm | undefined, deps: Dependencies): LocalView | undefined {
   const record = deps.recordOf(vm)
   if (record?.host !== deps.self) return undefined

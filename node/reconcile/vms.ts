@@ -270,10 +270,7 @@ export class Vms {
     return this.#isStarted
   }
 
-  /**
-   * Whether `grants` returns all of this host's grants (its rights to run VMs): reconciliation has started, and no
-   * grant is being written.
-   */
+  /** Whether `grants` returns all of this host's grants: reconciliation has started, and no grant is being written. */
   get isSettled(): boolean {
     return this.#isStarted && this.#grants.isSettled
   }
@@ -331,16 +328,13 @@ export class Vms {
     return local?.machine !== undefined || local?.operation === 'start'
   }
 
-  /** Whether this host has had the disks that are named in its grant (its right to run the VM), and does not find them. */
+  /** Whether this host has had the disks that are named in its grant, and does not find them. */
   lacksDisks(vm: VmId): boolean {
     const local = this.#vms.get(vm)
     return local !== undefined && areOutOfReach(this.#compareDisks(local))
   }
 
-  /**
-   * Whether the VM has the disks of its grant (this host's permission to run it) and, if it is meant to run, its guest
-   * runs under that grant.
-   */
+  /** Whether the VM has the disks of its grant and, if it is meant to run, its guest runs under that grant. */
   isAsGranted(vm: VmId): boolean {
     const local = this.#vms.get(vm)
     if (local?.grant === undefined || local.operation !== undefined) return false
@@ -450,10 +444,7 @@ export class Vms {
     return local !== undefined && hasGivenUp(local, epoch)
   }
 
-  /**
-   * Returns the move for which this host has promised not to run the VM again under its current grant (its permission
-   * to run the VM).
-   */
+  /** Returns the move for which this host has promised not to run the VM again under its current grant. */
   promisedTo(vm: VmId): string | undefined {
     const local = this.#vms.get(vm)
     return local && promisedTo(local)
@@ -471,10 +462,7 @@ export class Vms {
     return [...this.#vms.values()].flatMap(({ promise }) => promise ?? [])
   }
 
-  /**
-   * Returns the incoming moves that have created files here, but have not given this host a grant (the right to run the
-   * VM).
-   */
+  /** Returns the incoming moves that have created files here, but have not given this host a grant. */
   arrivals(): { readonly vm: VmId; readonly m: string }[] {
     return [...this.#vms.values()].flatMap(({ vm, arrival, grant }) =>
       arrival === undefined || grant !== undefined ? [] : [{ vm, m: arrival.m }],
@@ -501,7 +489,7 @@ export class Vms {
 
   /**
    * Stores a start or stop that was requested while the site has no majority. Calls `done` once it is on disk, in a
-   * grant (the record that lets this host run the VM) of the given epoch.
+   * grant of the given epoch.
    */
   wish({ epoch, name, vm }: Grant, wish: Wish, done: Done<void>): void {
     const local = this.#local(vm)
@@ -517,10 +505,7 @@ export class Vms {
     this.#tasks.until(WISH_MS, look, (is) => done(is ? ok(undefined) : busy))
   }
 
-  /**
-   * Accepts a grant (this host's permission to run a VM) from the mesh's log. The grant is on disk before anything is
-   * done under it.
-   */
+  /** Accepts a grant from the mesh's log. The grant is on disk before anything is done under it. */
   take(grant: Grant): void {
     const local = this.#local(grant.vm)
     const held = local.grant
@@ -530,8 +515,8 @@ export class Vms {
   }
 
   /**
-   * Gives this host a grant (the right to run the VM) from the site's record without further proof: an operator is sure
-   * that the VM runs on no other host.
+   * Gives this host a grant from the site's record without further proof: an operator is sure that the VM runs on no
+   * other host.
    */
   claim(record: SiteVm): void {
     const local = this.#local(record.id)
@@ -542,8 +527,7 @@ export class Vms {
 
   /**
    * Names the work on the VM that a move must wait for, if any. This host's promise not to run the VM again covers only
-   * the epoch of its grant (its record that it may run the VM), so a move also waits until the grant has the newest
-   * epoch.
+   * the epoch of its grant, so a move also waits until the grant has the newest epoch.
    */
   #busyWith(local: LocalVm): string | undefined {
     const busy =
@@ -581,10 +565,7 @@ export class Vms {
     return plan(wanted, { machine, disks: this.#compareDisks(local), images, renewal })
   }
 
-  /**
-   * Returns the pending disk update in the grant (this host's record that it may run the VM), but only if the grant is
-   * confirmed and the VM's disks match it.
-   */
+  /** Returns the pending disk update in the grant, but only if the grant is confirmed and the VM's disks match it. */
   #openRenewal(local: LocalVm): Renewal | undefined {
     const { grant, vm } = local
     if (grant?.renewal === undefined || grant.renewal.id === this.#ports.disks.renewalOf(vm)) return undefined
@@ -627,9 +608,9 @@ export class Vms {
   }
 
   /**
-   * Compares the disks on this host with those that the VM's grant (its permission to run here) names. Disks are stale
-   * after the host was restored from a backup. They count as current if this host may not derive a grant from the
-   * site's record, because that record may itself be older than the disks.
+   * Compares the disks on this host with those that the VM's grant names. Disks are stale after the host was restored
+   * from a backup. They count as current if this host may not derive a grant from the site's record, because that
+   * record may itself be older than the disks.
    */
   #compareFound(local: LocalVm): DiskMatch {
     const { vm, grant } = local

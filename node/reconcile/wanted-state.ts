@@ -1,7 +1,7 @@
 /**
  * Derives the desired state of a VM on this host from the records of the site's and the mesh's groups, and from this
- * host's grant (its right to run the VM). It has the rules by which a grant follows the site's log, and makes the input
- * of plan.ts. The functions are pure.
+ * host's grant. It has the rules by which a grant follows the site's log, and makes the input of plan.ts. The functions
+ * are pure.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { DiskState } from '../../protocols/disk-state.ts'
@@ -42,17 +42,14 @@ export type Dependencies = {
   placedHere(): SiteVm[]
   /**
    * Returns how far this host has applied the site's log, with the facts about the VM at that position that go into its
-   * grant (the record that lets this host run it).
+   * grant.
    */
   position(record: SiteVm): RecordPosition
   /** Returns the epoch under which a VM is at home in another site, or was deleted by another host. */
   endedUnder(vm: VmId): Epoch | undefined
   /** Whether the site's log was recovered, and all hosts have reported to it which VMs they are entitled to run. */
   isRecoveryComplete?(): boolean
-  /**
-   * Whether the grant (this host's own record of a VM that it may run) has changes that a recovered log has yet to
-   * learn.
-   */
+  /** Whether the grant has changes that a recovered log has yet to learn. */
   isAheadOfLog?(grant: Grant): boolean
   /**
    * Returns why no VM may be started or stopped: the data folder is not this peer's, or it was replaced and this peer
@@ -62,8 +59,8 @@ export type Dependencies = {
   /** Whether a spare host has replaced this host. */
   readonly isReplaced?: () => boolean
   /**
-   * Returns why the VM may not be started despite its grant (this host's stored right to run it), which came with a
-   * data folder on which `peer replace` has run.
+   * Returns why the VM may not be started despite its grant, which came with a data folder on which `peer replace` has
+   * run.
    */
   whyUnconfirmed(vm: VmId): string | undefined
   /** Returns why this host may not derive the right to run a VM (a grant) from a Raft group's record with this epoch. */
@@ -139,8 +136,8 @@ export type Dependencies = {
 export const DEPENDENCY_MS = 300_000
 
 /**
- * Returns the grant (this host's stored permission to run a VM) that follows from the site's record of a VM placed
- * here, or undefined if this host's grant is up to date.
+ * Returns the grant that follows from the site's record of a VM placed here, or undefined if this host's grant is up to
+ * date.
  */
 export function grantFrom(record: SiteVm, local: LocalVm, at: RecordPosition): Grant | undefined {
   const { grant: held } = local
@@ -168,8 +165,8 @@ const newerLease = (held: SiteLease | undefined, logged: SiteLease | undefined):
   held !== undefined && (logged === undefined || compareArmings(logged, held) <= 0) ? held : logged
 
 /**
- * Whether a log position lies before the position in a VM's grant (its permission to run on this host). Returns false
- * for different generations of the log, whose positions cannot be compared.
+ * Whether a log position lies before the position in a VM's grant. Returns false for different generations of the log,
+ * whose positions cannot be compared.
  */
 function isBefore({ generation, index }: LogPosition, held: Grant): boolean {
   const heldIndex = held.index ?? 0
@@ -178,10 +175,7 @@ function isBefore({ generation, index }: LogPosition, held: Grant): boolean {
   return isSameLog && index < heldIndex
 }
 
-/**
- * Whether two grants (permissions for this host to run a VM) are equal apart from their log positions. A new position
- * alone is no reason to write a grant.
- */
+/** Whether two grants are equal apart from their log positions. A new position alone is no reason to write a grant. */
 const sameGrant = (a: Grant, b: Grant): boolean =>
   compareEpochs(a.epoch, b.epoch) === 0 &&
   a.disks.length === b.disks.length &&
@@ -229,9 +223,8 @@ function heldFor(local: LocalVm, deps: Dependencies, agreed: Wanted['agreed']): 
     const m = moveOfAttempt(arrived)
     const outcome = deps.moveOutcome(vm, m)
     if (outcome === 'cancelled') return 'void'
-    // The grant (this host's right to run the VM) is written only after the log entry that completes the move is
-    // committed. Equal epochs count too, because an attempt to resume the guest that a crash interrupted has already
-    // given the machine the new epoch.
+    // The grant is written only after the log entry that completes the move is committed. Equal epochs count too,
+    // because an attempt to resume the guest that a crash interrupted has already given the machine the new epoch.
     if (isTaken(grant, machine)) return 'ours'
     // After a restart the logs are replayed from an older state, so a move that is missing from them is not necessarily
     // over.

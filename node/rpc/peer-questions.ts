@@ -329,8 +329,7 @@ export const PEER_QUESTIONS = {
     askers: 'mesh',
   },
   /**
-   * Returns the digest (the summary of VMs and hosts) of this peer's site with the current load. Peers ask for it while
-   * an operator looks at the site.
+   * Returns the digest of this peer's site with the current load. Peers ask for it while an operator looks at the site.
    */
   'digests.fresh': { params: nothing, answer: forwardedDigests, askers: 'mesh' },
   /** Returns the load history of this host and its VMs. */

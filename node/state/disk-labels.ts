@@ -43,8 +43,8 @@ export const isUnexpected = (
   member.renewed !== label.renewal
 
 /**
- * Returns the labels that a VM's disks should have according to its grant (this host's right to run the VM). A disk
- * that the next start will replace keeps its label until then.
+ * Returns the labels that a VM's disks should have according to its grant. A disk that the next start will replace
+ * keeps its label until then.
  */
 export function labelsFor(disks: HostDisks, grant: Grant): DiskLabels {
   const spec = specOf(grant)

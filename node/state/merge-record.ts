@@ -20,8 +20,8 @@ import type { SiteState, SiteVm } from './site.ts'
 import { partOf } from './vm-changes.ts'
 
 /**
- * All fields that the version of a VM's record covers, with the epoch. A grant (a host's local record that entitles it
- * to run the VM) from below feature level OWNED_FACTS has no version.
+ * All fields that the version of a VM's record covers, with the epoch. A grant from below feature level OWNED_FACTS has
+ * no version.
  */
 export type WholeRecord = VmRecord & {
   readonly epoch: Epoch
@@ -63,10 +63,7 @@ function mergeSpecs(held: string, logged: string, lost: ReadonlySet<string>): st
   return Buffer.byteLength(spec) > SPEC_BYTES_MAX ? held : spec
 }
 
-/**
- * Merges a grant (a host's own record of a VM that it may run) with the record of that VM in the site's state, if there
- * is one.
- */
+/** Merges a grant with the record of that VM in the site's state, if there is one. */
 export function mergeGrant(state: SiteState, grant: Grant): WholeRecord {
   const logged = state.vms[grant.vm]
   return mergeRecords(wholeRecord(grant, membershipOf(grant)), logged && loggedRecord(state, logged))

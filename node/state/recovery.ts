@@ -35,8 +35,8 @@ const recoveryShape = record({
   by: optional(member),
   before: optional(lineage),
   /**
-   * The hosts, including removed ones, that have not yet presented all their grants (their permissions to run VMs) to
-   * this generation of the recovered group.
+   * The hosts, including removed ones, that have not yet presented all their grants to this generation of the recovered
+   * group.
    */
   unheard: dictionary(boolean, 2 * PEERS_MAX),
 })
@@ -66,19 +66,16 @@ export const isFromBackup = ({ recovery: found }: Recovering, member: string): b
   found?.by === member && found.unheard[UNKNOWN_HOSTS.backup] === true
 
 /**
- * Returns the hosts that have not presented all their grants (their rights to run VMs) to the recovered group. The list
- * is empty in a group that was never recovered.
+ * Returns the hosts that have not presented all their grants to the recovered group. The list is empty in a group that
+ * was never recovered.
  */
 export const silentIn = ({ recovery: found }: Recovering): PeerId[] => Object.keys(found?.unheard ?? {})
 
-/** Whether a host has not yet reported all its grants (its stored rights to run VMs) to the recovered group. */
+/** Whether a host has not yet reported all its grants to the recovered group. */
 export const isUnheard = ({ recovery: found }: Recovering, host: PeerId): boolean =>
   found?.unheard[host] === true
 
-/**
- * Records that a host has reported all its grants (its records of the VMs that it may run) to the recovered log of
- * generation `in_`.
- */
+/** Records that a host has reported all its grants to the recovered log of generation `in_`. */
 export function heard({ recovery: found }: Recovering, host: PeerId, in_: number): undefined {
   if (found?.generation === in_) delete found.unheard[host]
 }

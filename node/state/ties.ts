@@ -44,8 +44,8 @@ export type Arrival = 'joins' | 'leads' | 'failover'
 const NAMED_MAX = 3
 
 /**
- * Returns how a VM would break a hard tie (an `apart` or `together` rule) at `place`, which is a host, a label value or
- * a site. Where the rules of the group's VMs differ, the strictest settings hold for all.
+ * Returns how a VM would break a hard tie at `place`, which is a host, a label value or a site. Where the rules of the
+ * group's VMs differ, the strictest settings hold for all.
  */
 export function whyBroken(
   tie: Tie,

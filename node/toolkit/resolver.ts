@@ -34,8 +34,8 @@ export type Resolution =
  */
 export const SEARCH_MS = 2_000
 /**
- * The timeout for asking a site about a VM's twins (its forks and restored backups). A host of the site has often just
- * died, so this leaves time to ask a second peer.
+ * The timeout for asking a site about a VM's twins. A host of the site has often just died, so this leaves time to ask
+ * a second peer.
  */
 const MACHINE_MS = 2 * SEARCH_MS
 /** The timeout for a read from a group's leader. It leaves the answer time to arrive within SEARCH_MS. */
@@ -113,8 +113,8 @@ function hintAfterMove(context: Context, typed: string): { check: string } | und
 /** A VM with the identity that was searched for. `isActive` means that the VM should run, and is not lost at its host. */
 type Twin = FoundVm & { readonly isActive: boolean }
 /**
- * The result of a search for a VM and its twins (its forks and restored backups), which count as one machine. The
- * machine is gone only if all lists are empty.
+ * The result of a search for a VM and its twins, which count as one machine. The machine is gone only if all lists are
+ * empty.
  */
 export type Machine = {
   readonly vms: readonly Twin[]
@@ -179,8 +179,8 @@ export function* checkNoTwinRuns(
 function twinsIn(context: Context, { answer, site }: Reply, vm: VmId): Twin[] {
   if (answer === undefined) return []
   if (answer.twins !== undefined) return answer.twins.map((each) => locatedAt(site, each))
-  // A peer of release 0.3.0 answers only for the exact VM id, so the VM's twins (its forks and restored backups)
-  // come from the last report of that peer's site.
+  // A peer of release 0.3.0 answers only for the exact VM id, so the VM's twins come from the last report of that
+  // peer's site.
   const reported = reportedVms(context).filter(
     ({ id, siteId }) => siteId === site.id && id !== vm && isSameMachine(id, vm),
   )

@@ -1,7 +1,7 @@
 /**
- * A VM that is barred stays off until an operator lifts the bar. A grant (a host's record that it may run a VM) counts
- * only within one mesh, so the bar is what keeps a VM that was transferred to another mesh from running twice. The key
- * `barred` is in the grant on the host's disk, so it holds without a leader and after a power cut.
+ * A VM that is barred stays off until an operator lifts the bar. A grant counts only within one mesh, so the bar is
+ * what keeps a VM that was transferred to another mesh from running twice. The key `barred` is in the grant on the
+ * host's disk, so it holds without a leader and after a power cut.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { NewSpec } from './spec/spec.ts'

@@ -29,8 +29,8 @@ export function compareDisks(madeFrom: readonly ImageId[] | undefined, state: Di
 }
 
 /**
- * Whether a host's disks are the disks that its grant (the record that lets it run the VM) names. `madeFrom` lists
- * their images, and `madeFor` is the restore for which they were made.
+ * Whether a host's disks are the disks that its grant names. `madeFrom` lists their images, and `madeFor` is the
+ * restore for which they were made.
  */
 export const areDisksOf = (
   { disks, origin }: Pick<Grant, 'disks' | 'origin'>,

@@ -14,10 +14,7 @@ const TIME_START = 9
 const MACHINE_START = 19
 const MACHINE_END = 29
 
-/**
- * Returns the part of a VM's id that the VM shares with its twins (its forks and restored backups), and with no other
- * VM.
- */
+/** Returns the part of a VM's id that the VM shares with its twins, and with no other VM. */
 export const machineOf = (vm: VmId): string => vm.slice(MACHINE_START, MACHINE_END)
 
 export const isSameMachine = (one: VmId, other: VmId): boolean => machineOf(one) === machineOf(other)

@@ -28,12 +28,9 @@ export const compactDigest = codec(
      * than any from the leader of the same term.
      */
     leaderless: optional(boolean),
-    /** The site's next digest (its summary of VMs and hosts) follows within about this time, if nothing changes. */
+    /** The site's next digest follows within about this time, if nothing changes. */
     everyMs: integer(0, DIGEST_MS_MAX),
-    /**
-     * Whether the site has stopped publishing periodically, so that its next digest (its summary of VMs and hosts)
-     * comes only after a change.
-     */
+    /** Whether the site has stopped publishing periodically, so that its next digest comes only after a change. */
     quiet: optional(boolean),
     /** The other fields of a digest, as deflated MessagePack. */
     content: bytes(GOSSIP_BYTES_MAX),

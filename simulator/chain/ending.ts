@@ -363,8 +363,7 @@ async function readEverything(chain: Chain): Promise<void> {
         .find((each) => each.site === site && volume !== undefined && volumeIn(each.record, volume))
       // A volume that its site no longer knows has left with its VM, perhaps under another name.
       const holder = named ?? (free === undefined ? shops.vms().get(vm) : undefined)
-      // A VM and its fork (a new VM that replaced it when it was lost) cannot run at the same time, so the other of the
-      // two is stopped first if it runs.
+      // A VM and its fork cannot run at the same time, so the other of the two is stopped first if it runs.
       const reader = holder?.id ?? free?.lostWith?.vm
       const twin = shops
         .guests()
@@ -372,8 +371,7 @@ async function readEverything(chain: Chain): Promise<void> {
       if (twin !== undefined) return `vm stop ${twin.vm} --kill`
       if (holder?.spec.barred !== undefined) return `vm set ${holder.address} --no-barred`
       if (holder !== undefined) return `vm restart ${holder.address} --kill`
-      // The manual says to use a fork (a new VM that replaces the lost one) to reach a volume that only the standby of
-      // a dead host has.
+      // The manual says to use a fork to reach a volume that only the standby of a dead host has.
       if (free?.lostWith !== undefined && shops.dead.has(shops.hostOf(free.host) as SimHost))
         return `vm failover ${free.lostWith.vm} --as read-${volume} --to ${forkSite} --force --yes`
       const disks = [{ image: 'base' }, { volume, sizeMiB: 1 }]

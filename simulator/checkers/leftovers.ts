@@ -1,6 +1,6 @@
 /**
- * Checks that finished moves have left nothing behind. Only the host with a VM's grant (the right to run it) may have
- * disks, a machine folder or user data of that VM. Disks that a host has archived after the VM left do not count.
+ * Checks that finished moves have left nothing behind. Only the host with a VM's grant may have disks, a machine folder
+ * or user data of that VM. Disks that a host has archived after the VM left do not count.
  */
 import type { SimHost } from '../host.ts'
 import { Violation } from '../scenario.ts'

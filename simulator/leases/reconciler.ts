@@ -1,6 +1,6 @@
 /**
- * Models node/reconcile/ for the VM of the lease simulation: it writes the host's grants (its rights to run the VM),
- * presents them to the group after a recovery, prepares the disk and starts the guest.
+ * Models node/reconcile/ for the VM of the lease simulation: it writes the host's grants, presents them to the group
+ * after a recovery, prepares the disk and starts the guest.
  */
 import { generationOf, isUnheard, silentIn } from '../../node/state/recovery.ts'
 import { newGrant } from '../../node/vm/record.ts'
@@ -43,17 +43,17 @@ export class Reconciler {
     const { isReady, record } = this.#peer
     if (!isReady || this.isWriting || this.#isBusy) return
     this.#present()
-    // This host's grant (its right to run the VM) is confirmed once all other hosts have reported to the recovered log,
-    // as in node/cluster/data-folder/grant-proof.ts.
+    // This host's grant is confirmed once all other hosts have reported to the recovered log, as in
+    // node/cluster/data-folder/grant-proof.ts.
     machine.isUnconfirmed &&= silentIn(this.#peer.view.state).some((host) => host !== machine.id)
     const isNewer = isAfter(record.epoch, grant?.epoch) && isAfter(record.epoch, promised)
     if (driver.guest !== undefined && isNewer) driver.end()
     if (record.host === machine.id && isNewer) return this.#write(newGrant(VM.id, record), promised)
     if (grant === undefined) return
     if (isNewer) return this.#write(undefined, grant.epoch)
-    // After a host has reported its grant (its stored right to run the VM) to a recovered log, the VM's record has no
-    // `origin` (the source of its disks), so the grant drops its origin too unless a restore is pending. The product
-    // detects a pending restore by the disks' images. The model has no images, and compares origins.
+    // After a host has reported its grant to a recovered log, the VM's record has no `origin` (the source of its
+    // disks), so the grant drops its origin too unless a restore is pending. The product detects a pending restore by
+    // the disks' images. The model has no images, and compares origins.
     const isRestoring = grant.origin?.isCopy !== true && driver.disk?.origin !== grant.origin?.id
     if (grant.origin && !isRestoring && !record.origin && compareEpochs(record.epoch, grant.epoch) === 0)
       return this.#write(newGrant(VM.id, record), promised)
@@ -91,10 +91,7 @@ export class Reconciler {
     })
   }
 
-  /**
-   * Reports this machine's grant (its stored right to run the VM) to a recovered log, as node/reconcile/host-report.ts
-   * does.
-   */
+  /** Reports this machine's grant to a recovered log, as node/reconcile/host-report.ts does. */
   #present(): void {
     const { grant, id: host, promised } = this.#machine
     const { record, view } = this.#peer

@@ -93,8 +93,8 @@ export class Truth {
   }
 
   /**
-   * Returns whether all peers have applied the same log, and the only host with a grant (the right to run the VM) has
-   * the disks and the lease deadline (fence) that this log asks for.
+   * Returns whether all peers have applied the same log, and the only host with a grant has the disks and the lease
+   * deadline (fence) that this log asks for.
    */
   #isAgreed(): boolean {
     const { hosts, logs, machines } = this.#site

@@ -315,8 +315,8 @@ function whyUnwell({ cluster, forced }: Desk, guests: Guests): string | undefine
 
 /**
  * Returns whether the hosts agree about a VM. All peers must have the same generation of the log and the same epoch of
- * the VM. Only the recorded host may have a grant (a permission to run the VM), and it must agree with the log on
- * whether the VM's automatic failover is armed.
+ * the VM. Only the recorded host may have a grant, and it must agree with the log on whether the VM's automatic
+ * failover is armed.
  */
 function isAgreed({ hosts }: Cluster, vm: string): boolean {
   const generation = hosts[0]?.node?.context.agreement.site.generation

@@ -221,9 +221,9 @@ function checks({ cluster, group, moment, operators }: Stage): ScenarioResult {
         const { id } = vm
         const host = cluster.host(vm.host)
         // A VM may stay off if the source of its move promised never to run it again, or gave it up because the
-        // destination had taken it, and every other record of the move is lost. That includes the grant (the stored
-        // right to run the VM) of a destination that lost power. No peer can prove that the destination has not taken
-        // the VM, so it waits for an operator.
+        // destination had taken it, and every other record of the move is lost. That includes the grant of a
+        // destination that lost power. No peer can prove that the destination has not taken the VM, so it waits for an
+        // operator.
         const isHeld =
           cluster.hosts.some(({ node }) => node?.context.vms.promiseOf(id)?.m !== undefined) ||
           host.node?.context.vms.grantOf(id) === undefined

@@ -10,8 +10,8 @@ import type { ChunkStore } from './chunk-store.ts'
 
 export type Bases = {
   /**
-   * Returns the size of each chunk that a base (a disk's backing file) should hold according to its manifest, or 0 for
-   * other chunks, in the order of `ids`.
+   * Returns the size of each chunk that a base should hold according to its manifest, or 0 for other chunks, in the
+   * order of `ids`.
    */
   find(ids: readonly ChunkId[], done: Done<number[]>): void
   /** Returns the chunk as a frame. Fails with CHUNK_MISSING if no base actually has that content. */

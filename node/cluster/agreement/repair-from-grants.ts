@@ -52,8 +52,7 @@ export function mendSite(
   const elsewhere = (id: PeerId): boolean => (mesh?.peers[id]?.site ?? site) !== site
   if (!othersKnown(store, peer).every(elsewhere)) return undefined
   for (const grant of grantsIn(store)) {
-    // A grant (this host's record that it may run a VM) is void if the log has a newer epoch or a tombstone: the VM has
-    // another host, or is deleted.
+    // A grant is void if the log has a newer epoch or a tombstone: the VM has another host, or is deleted.
     const merged = mergeGrant(state, grant)
     const deleted = deletedUnder(state, grant.vm)
     if (compareEpochs(merged.epoch, grant.epoch) > 0) continue

@@ -143,7 +143,7 @@ export class SiteCopies {
     const { peer } = this.#identity
     const { ageMs, isDismissed } = this.#deps.following.followed(group.name)
     // If the other site's leader refuses to serve its log, this peer drops its copy of that log even if it is a member,
-    // because a witness (a voter at another site) never hears that the entry which removes it was committed.
+    // because a witness never hears that the entry which removes it was committed.
     if (ageMs >= FOLLOW_ADRIFT_MS) return !isDismissed || group.role === 'leader'
     const { copies = [], witness } = group.state
     return group.isMember(peer) || group.appliedIndex === 0 || copies.includes(peer) || witness === peer

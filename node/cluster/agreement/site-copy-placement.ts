@@ -94,8 +94,8 @@ export class SiteCopyPlacement {
   }
 
   /**
-   * Reminds the witness (a voter at another site) to keep its copy of the site's log, or unsets a witness that has
-   * become ineligible. A removed witness may rejoin the mesh in any site, and must not get its vote back.
+   * Reminds the witness to keep its copy of the site's log, or unsets a witness that has become ineligible. A removed
+   * witness may rejoin the mesh in any site, and must not get its vote back.
    */
   #keepWitness(witness: PeerId, nowMs: number): void {
     const { state } = this.#agreement.mesh

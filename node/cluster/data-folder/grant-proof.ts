@@ -25,8 +25,7 @@ export type Records = {
 }
 
 /**
- * Returns why the site's record of a VM does not match this host's grant (its stored right to run the VM), or undefined
- * if they match or neither exists.
+ * Returns why the site's record of a VM does not match this host's grant, or undefined if they match or neither exists.
  */
 export function recordMismatch(
   self: PeerId,
@@ -44,7 +43,7 @@ export function whySiteUnproven({ self, site, mesh, state }: Records, epoch: Epo
   const generation = generationOf(state)
   if (generation === 0 || epoch[2] === generation) return undefined
   // The hosts that joined after the state from which the site's log was recovered. The recovery does not ask them for
-  // their grants (their permissions to run VMs).
+  // their grants.
   const unasked = peersOfSite(mesh, site).filter((peer) => state.hosts[peer] === undefined)
   const silent = [...silentIn(state), ...unasked].find((peer) => peer !== self)
   return silent === undefined ? whyHomeUnproven({ self, mesh }, epoch) : describeSilent(mesh, silent, 'site')

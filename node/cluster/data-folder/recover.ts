@@ -263,8 +263,7 @@ function isFromBackup(store: Recoverable, group: string): boolean {
 }
 
 /**
- * Returns every host that may hold a grant (a permission to run a VM) from the group: those in its state, and those
- * that the mesh has admitted.
+ * Returns every host that may hold a grant from the group: those in its state, and those that the mesh has admitted.
  */
 function hostsOf(group: string, state: State, mesh: MeshState | undefined, site: string): PeerId[] {
   if (group === MESH_GROUP) return Object.keys((state as MeshState).peers)

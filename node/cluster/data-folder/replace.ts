@@ -53,7 +53,7 @@ export type Replacement = {
   /** Why the folder was refused; empty when it was not. */
   readonly why: string
   readonly groups: readonly GroupFate[]
-  /** The names of the VMs whose grants (this host's rights to run them) become unconfirmed through `peer replace`. */
+  /** The names of the VMs whose grants become unconfirmed through `peer replace`. */
   readonly vms: readonly string[]
 }
 

@@ -47,10 +47,7 @@ const GROUPS = ['site', 'mesh'] as const
 /** A position in the log of one generation. */
 export type LogPosition = { readonly generation: number; readonly index: number }
 
-/**
- * The view of the Raft groups that is needed to confirm this host's grants (its rights to run VMs) after `peer
- * replace`.
- */
+/** The view of the Raft groups that is needed to confirm this host's grants after `peer replace`. */
 export type Evidence = {
   /** How far this peer has applied the group's log. */
   applied(group: GroupName): LogPosition
@@ -69,10 +66,7 @@ export type Evidence = {
   unproven(group: GroupName, epoch: Epoch): string | undefined
   /** VMs that the site's log places here while a move of theirs is in progress. */
   moving(): string[]
-  /**
-   * Whether the group's log contains every grant (right to run a VM) that this host ever accepted, and this host has
-   * them all.
-   */
+  /** Whether the group's log contains every grant that this host ever accepted, and this host has them all. */
   isComplete(group: GroupName): boolean
   /**
    * Called when a restriction that `peer replace` put on this host's VMs was lifted, so that the peer may act on more
@@ -102,20 +96,14 @@ export class UnconfirmedGrants {
     return group && `this peer was replaced, and has not caught up with the ${group}'s group since`
   }
 
-  /**
-   * Returns why the VM must not be started, or undefined if its grant (this host's stored permission to run it) is
-   * confirmed.
-   */
+  /** Returns why the VM must not be started, or undefined if its grant is confirmed. */
   whyUnconfirmed(vm: string): string | undefined {
     if (!this.#vms.has(vm)) return undefined
     const why = this.#evidence.unconfirmed(vm) ?? 'it will be confirmed within seconds'
     return `its grant came with a data folder that was replaced, and is not confirmed yet: ${why}`
   }
 
-  /**
-   * Returns why this host must not accept a new grant (the right to run a VM) under `epoch` from the group's log, or
-   * undefined if it may.
-   */
+  /** Returns why this host must not accept a new grant under `epoch` from the group's log, or undefined if it may. */
   whyUnproven(group: GroupName, epoch: Epoch): string | undefined {
     return this.#replaced && this.#evidence.unproven(group, epoch)
   }
@@ -125,18 +113,15 @@ export class UnconfirmedGrants {
     return this.#replaced === undefined || this.#replaced.newest === true || this.#isComplete(group)
   }
 
-  /**
-   * Confirms this host's grant (its right to run the VM), because an operator has stated that the VM runs on no other
-   * host.
-   */
+  /** Confirms this host's grant, because an operator has stated that the VM runs on no other host. */
   confirm(vm: string): void {
     if (!this.#vms.delete(vm)) return
     this.#store.write([confirmedOp(vm)], true, () => this.#evidence.changed())
   }
 
   /**
-   * Tracks how far the Raft logs have caught up after `peer replace`, and confirms those of this host's grants (stored
-   * rights to run a VM) that the logs prove. It is called whenever the groups' states may have changed.
+   * Tracks how far the Raft logs have caught up after `peer replace`, and confirms those of this host's grants that the
+   * logs prove. It is called whenever the groups' states may have changed.
    */
   update(): void {
     if (this.#replaced === undefined) return

@@ -284,7 +284,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   /**
    * Members of an older generation of the log may have a leader of their own, and no member in common with this
    * generation: neither would ever hear of the other. So the leader of a recovered group announces its generation to
-   * each connected peer that has not yet reported its grants (its rights to run VMs).
+   * each connected peer that has not yet reported its grants.
    */
   announceGeneration(): void {
     if (this.role !== 'leader') return

@@ -69,8 +69,8 @@ async function wholeLog(folder: MachineFolder): Promise<{ bytes: Buffer; serialA
 }
 
 /**
- * How much of the end of serial.log is searched. The keeper (the guest's parent process) rotates the file at 8 MiB, but
- * older positions are of no interest.
+ * How much of the end of serial.log is searched. The keeper rotates the file at 8 MiB, but older positions are of no
+ * interest.
  */
 const SERIAL_BYTES_MAX = 2 * 1024 * 1024
 

@@ -35,7 +35,7 @@ const CLOSING = [
   'keeper',
 ] as const
 
-/** The substitute exit status for a keeper (a guest's parent process) whose shell cannot be started. */
+/** The substitute exit status for a keeper whose shell cannot be started. */
 const NOT_STARTED = 71
 /** Begins the line in keeper.log that separates the messages of a start from those of earlier ones. */
 const START = '--- start '
@@ -45,8 +45,8 @@ export type KeeperOptions = {
   /** The VM's name, for errors. */
   readonly name: string
   /**
-   * The token of this start. The keeper (the guest's parent process) starts the guest only if the file `permit` in the
-   * machine folder has the same token (keeper.sh).
+   * The token of this start. The keeper starts the guest only if the file `permit` in the machine folder has the same
+   * token (keeper.sh).
    */
   readonly token: string
   /** Folder of the guest's control group; empty when it has none. */
@@ -62,7 +62,7 @@ export type Keeper = {
 }
 
 /**
- * Starts a keeper (the parent process of a guest), and resolves once the guest's process exists.
+ * Starts a keeper, and resolves once the guest's process exists.
  * @throws GodwitError ILLEGAL_STATE when another guest of the VM runs; HYPERVISOR with the keeper's last message.
  */
 export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
@@ -86,8 +86,8 @@ export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
   const deadline = performance.now() + KEEPER_MS
   for (;;) {
     const processes = await readProcesses(folder)
-    // The pid is compared, because while another keeper (a guest's parent process) holds the VM's lock, the file
-    // `process` names that keeper's processes.
+    // The pid is compared, because while another keeper holds the VM's lock, the file `process` names that keeper's
+    // processes.
     if (processes !== undefined && processes.keeper.pid === keeper.pid) return { processes, ended }
     if (status === LOCK_HELD) throw wrongState(name, 'running', 'started')
     if (status !== undefined) throw await startFailure(folder, name, `its keeper ended with ${status}`)
@@ -98,8 +98,8 @@ export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
 }
 
 /**
- * Returns the error for a guest that did not start. Its reason is the last line that its program or the keeper (its
- * parent process) logged, or `otherwise` when they logged nothing.
+ * Returns the error for a guest that did not start. Its reason is the last line that its program or the keeper logged,
+ * or `otherwise` when they logged nothing.
  */
 export async function startFailure(
   folder: MachineFolder,
@@ -121,7 +121,7 @@ export async function wasTerminated(folder: MachineFolder): Promise<boolean> {
   return (await messages(folder)).some((line) => line.includes('terminating on signal '))
 }
 
-/** Returns the lines that QEMU and the keeper (its parent process) have logged since the latest start. */
+/** Returns the lines that QEMU and the keeper have logged since the latest start. */
 export async function messages(folder: MachineFolder): Promise<string[]> {
   const lines = (await readTail(folder.keeperLog, 4096)).trim().split('\n')
   return lines.slice(lines.findLastIndex((line) => line.startsWith(START)) + 1)

@@ -95,7 +95,7 @@ export type MachineRecord = z.infer<typeof recordSchema>
 const SOCKET_PATH_BYTES_MAX = 107
 /** The timeout for running flock. A busy host may need seconds to start a process. */
 const LOCK_MS = 10_000
-/** The exit status of a keeper (a guest's parent process), and of flock, when another process holds the VM's lock file. */
+/** The exit status of a keeper, and of flock, when another process holds the VM's lock file. */
 export const LOCK_HELD = 75
 
 export type MachineFolder = {
@@ -223,8 +223,8 @@ export async function closeRecord(folder: MachineFolder): Promise<void> {
 export type Processes = { readonly keeper: ProcessId; readonly guest: ProcessId }
 
 /**
- * Reads the process ids that the keeper (the guest's parent process) has recorded. Returns undefined if there are none,
- * or they are from an earlier boot.
+ * Reads the process ids that the keeper has recorded. Returns undefined if there are none, or they are from an earlier
+ * boot.
  */
 export async function readProcesses(folder: MachineFolder): Promise<Processes | undefined> {
   const [text, boot] = await Promise.all([
@@ -251,8 +251,8 @@ export async function readExit(folder: MachineFolder): Promise<number | undefine
 }
 
 /**
- * Deletes the permit file of an earlier start, so that a keeper (a guest's parent process) that has not started its
- * guest yet cannot do so any more.
+ * Deletes the permit file of an earlier start, so that a keeper that has not started its guest yet cannot do so any
+ * more.
  * @returns True if no guest of the VM runs or can still start. False if a keeper or guest still holds the VM's lock
  * file after `waitSeconds`.
  */
@@ -263,8 +263,8 @@ export async function revokePermit(folder: MachineFolder, waitSeconds: number): 
 }
 
 /**
- * Returns the last `bytes` of a log file, including what the keeper (the guest's parent process) moved to LOG.1. The
- * result is empty when there is no log.
+ * Returns the last `bytes` of a log file, including what the keeper moved to LOG.1. The result is empty when there is
+ * no log.
  */
 export async function readTail(path: string, bytes: number): Promise<string> {
   const tail = (await readPart(path, bytes)).bytes

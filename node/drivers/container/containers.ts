@@ -1,8 +1,7 @@
 /**
  * Manages the containers of this host, with a promise-based form of `Guests` (node/drivers/guests.ts). Like a QEMU
- * guest, each container has a keeper (a parent process that outlives the peer) and a machine folder.
- * Invariant: `exited` is sent only when no process is left in the container's control groups, and the keeper's lock
- * allows no second start before.
+ * guest, each container has a keeper and a machine folder. Invariant: `exited` is sent only when no process is left in
+ * the container's control groups, and the keeper's lock allows no second start before.
  */
 import { readdir, rm } from 'node:fs/promises'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -69,8 +68,8 @@ export class Containers {
     if (this.#running.has(vm)) return
     const folder = this.folderOf(vm)
     const record = await readRecord(folder)
-    // This waits because a start may be in progress: the keeper (the container's parent process) takes the machine
-    // folder's lock before it records its process ids.
+    // This waits because a start may be in progress: the keeper takes the machine folder's lock before it records its
+    // process ids.
     if (record !== undefined)
       await waitFor(
         `the start of ${record.name}`,
@@ -155,8 +154,8 @@ export class Containers {
   async #reportExit(record: MachineRecord, fault?: string): Promise<boolean> {
     const { epoch, vm } = record
     const folder = this.folderOf(vm)
-    // Waiting for the machine folder's lock ensures that the exit status is there, because the keeper (the container's
-    // parent process) writes it before releasing the lock.
+    // Waiting for the machine folder's lock ensures that the exit status is there, because the keeper writes it before
+    // releasing the lock.
     await revokePermit(folder, LOCK_SECONDS).catch(() => {})
     const end = endOf(await readExit(folder), await messages(folder), fault)
     if (!(await clearAway(folder, record))) return false
@@ -204,8 +203,7 @@ type End = Pick<Extract<MachineEvent, { kind: 'exited' }>, 'detail' | 'why'>
 
 /**
  * Determines why a container has ended.
- * @param status The exit status. Undefined if the keeper (the container's parent process) was killed, or could not
- * write it.
+ * @param status The exit status. Undefined if the keeper was killed, or could not write it.
  */
 function endOf(status: number | undefined, lines: readonly string[], fault: string | undefined): End {
   const detail = fault ?? (status === FAILED ? lines.at(-1)?.slice(0, WHY_CHARS_MAX) : undefined)

@@ -124,8 +124,8 @@ export async function startContainer(
   const token = randomUUID()
   const groupName = `godwit-${vm}-${token.slice(0, 8)}`
   const groups = groupsNamed(groupName)
-  // With cgroup v1 the keeper (the container's parent process) stays in the peer's cgroups, because runc must create
-  // the container's cgroups below those.
+  // With cgroup v1 the keeper stays in the peer's cgroups, because runc must create the container's cgroups below
+  // those.
   const own = isUnified() ? await makeGroup(`${groupName}-keeper`) : { folder: '' }
   const cgroup = 'folder' in own ? own.folder : ''
   const record: MachineRecord = {
@@ -262,7 +262,7 @@ function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined, nat?: 
 
 /**
  * Kills a container's leftover processes, and removes its cgroups and its machine record, after the child of its keeper
- * (its parent process) has ended.
+ * has ended.
  * @returns False if a process of the container is still left.
  */
 export async function clearAway(

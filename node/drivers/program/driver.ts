@@ -95,8 +95,8 @@ export async function openProgram({
       const grant = granted?.of(vm)
       if (grant === undefined) continue
       const workload = workloadOf(vm, grant)
-      // A stopped workload takes on the ownership epoch of its grant (this host's permission to run it). Under an older
-      // epoch it would be killed if it were started outside Godwit.
+      // A stopped workload takes on the ownership epoch of its grant. Under an older epoch it would be killed if it
+      // were started outside Godwit.
       if (!workload.note.isAlive) workload.note = { ...workload.note, epoch: grant.epoch }
     }
     return [...workloads.values()].filter(isManaged)

@@ -33,8 +33,8 @@ export async function openNotes(folder: string): Promise<Notes> {
       if (vm.endsWith(PARTIAL)) await rm(join(folder, vm))
       else found.set(vm, note(JSON.parse(await readFile(join(folder, vm), 'utf8')), vm))
     } catch {
-      // An unreadable record is skipped. The workload is still found through its grant (this host's stored right to run
-      // it), and is treated as not created by Godwit.
+      // An unreadable record is skipped. The workload is still found through its grant, and is treated as not created
+      // by Godwit.
     }
   }
   const inTurn = turnsByKey<VmId>()

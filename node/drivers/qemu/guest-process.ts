@@ -56,8 +56,8 @@ type Owner = {
 
 export class GuestProcess {
   /**
-   * Settles when the QEMU process is gone and its keeper (its parent process) had time to write the exit status. Never
-   * settles after `close`.
+   * Settles when the QEMU process is gone and its keeper had time to write the exit status. Never settles after
+   * `close`.
    */
   readonly ended: Promise<void>
   readonly #folder: MachineFolder

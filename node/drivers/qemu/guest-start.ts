@@ -102,8 +102,8 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
   })
   if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
   const token = randomUUID()
-  // The control group's name is unique to this start, because the keeper (the guest's parent process) of an earlier
-  // start may still be removing its own group.
+  // The control group's name is unique to this start, because the keeper of an earlier start may still be removing its
+  // own group.
   const group = await makeGroup(`godwit-${vm}-${token.slice(0, 8)}`)
   const cgroup = 'folder' in group ? group.folder : ''
   if ('why' in group) onLack('guests have no control group', group.why)

@@ -73,8 +73,8 @@ function decide(
 }
 
 /**
- * Chooses the existing VM to restore in place. A twin (a fork or restored backup) of the backup's VM is overwritten
- * only if the operator has named that twin.
+ * Chooses the existing VM to restore in place. A twin of the backup's VM is overwritten only if the operator has named
+ * that twin.
  */
 function inPlace(
   context: Context,

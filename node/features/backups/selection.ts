@@ -216,7 +216,7 @@ function checkNewest(backups: readonly Backup[], nowMs: number): void {
 
 /**
  * A selected backup. `site` is where its VM is or last was, or empty if that is unknown. `twins` lists the VM and those
- * of its twins (VMs related to it by a fork or a restored backup) that have backups.
+ * of its twins that have backups.
  */
 export type Chosen = { readonly backup: Backup; readonly site: string; readonly twins: readonly VmId[] }
 

@@ -139,8 +139,8 @@ export function* planFailover(context: Context, order: Order): Routine<FailoverP
 }
 
 /**
- * Refuses a fork (a new VM that replaces the lost VM) whose name is taken at its destination, since sites often use the
- * same VM names. If the fork's host does not answer, it checks the name when it makes the fork.
+ * Refuses a fork whose name is taken at its destination, since sites often use the same VM names. If the fork's host
+ * does not answer, it checks the name when it makes the fork.
  */
 function* checkForkName(context: Context, { as, name, site, to, toId, why }: FailoverPlan): Routine {
   const found = yield* attempt(ask(context, toId, 'vm.find', { name: as }, { timeoutMs: SEARCH_MS }))
@@ -361,8 +361,8 @@ function* placeRecovery(
 }
 
 /**
- * Chooses the peer that makes a fork (a new VM that replaces a lost one), or whose site takes the VM from a silent site:
- * the requested host, else a peer that has the recovery point, else this peer.
+ * Chooses the peer that makes a fork, or whose site takes the VM from a silent site: the requested host, else a peer
+ * that has the recovery point, else this peer.
  * @param closed A site that cannot create a VM.
  */
 function placeElsewhere(

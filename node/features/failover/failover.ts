@@ -139,8 +139,8 @@ function lostVm(context: Context, job: Job, point: Point): SiteVm {
 }
 
 /**
- * Waits until the VM has reached its wanted state on this host, under the grant (permission to run here) from the
- * failover that `origin` identifies.
+ * Waits until the VM has reached its wanted state on this host, under the grant from the failover that `origin`
+ * identifies.
  */
 const untilTaken = (context: Context, vm: SiteVm, origin: string): Routine<JobResult> =>
   untilStarted(context, vm, () =>

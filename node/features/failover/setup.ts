@@ -97,8 +97,7 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   ports.transport.watch((peer, isUp) => {
     if (isUp && agreement.site.state.hosts[peer] !== undefined) host.renew()
   })
-  // The standby waits until no grant (a record that lets this host run a VM) is being written, because such a grant may
-  // belong to a takeover.
+  // The standby waits until no grant is being written, because such a grant may belong to a takeover.
   const isReady = (): boolean => vms.isSettled && !deps.isBlocked()
   deps.images.retention.register(() =>
     heldBy(agreement.site.state, self).copies.map((vm) => {

@@ -89,8 +89,7 @@ function whyNotBoth({ agreement, config }: Context, vm: SiteVm): Reason | undefi
 
 function isStandby({ agreement, config, vms }: Context, id: VmId): boolean {
   const vm = agreement.site.state.vms[id]
-  // This host acts as standby only once its own earlier grant (its right to run the VM) has ended, because that end
-  // deletes the VM's user data.
+  // This host acts as standby only once its own earlier grant has ended, because that end deletes the VM's user data.
   return vm !== undefined && standbyOf(vm) === config.identity.peer && vms.grantOf(id) === undefined
 }
 

@@ -93,7 +93,7 @@ function unavailable(
   const refusal = whyClosed || whyResting(agreement.site.state, host)
   if (host === config.identity.peer) {
     // A peer whose data folder was replaced gets no new VM until it has caught up with its logs. Until then it accepts
-    // no grant (right to run a VM), and its log may yet be replaced by a log that lacks the VM.
+    // no grant, and its log may yet be replaced by a log that lacks the VM.
     return unconfirmedGrants.whyCatchingUp() === undefined
       ? refusal
       : 'was replaced, and waits for the logs of its groups'

@@ -246,8 +246,8 @@ export function* untilStarted<T>(
 }
 
 /**
- * Returns a job's result once a VM has started on this host, and its grant (this host's right to run it) names `origin`
- * as the origin of its disks. It serves as `look` for `untilStarted`.
+ * Returns a job's result once a VM has started on this host, and its grant names `origin` as the origin of its disks.
+ * It serves as `look` for `untilStarted`.
  */
 export function startedHere(context: Context, { id, name }: Named, origin: string): JobResult | undefined {
   const { config, vms } = context

@@ -66,8 +66,8 @@ type Order = {
   /** The only host on which the VM may be placed. */
   readonly required?: PeerId | undefined
   /**
-   * For a fork (a new VM that replaces a lost one), the VM whose place it takes in site-level `apart` and `together`
-   * groups. The mesh's log is not asked, because the mesh may have lost its majority with that VM's site.
+   * For a fork, the VM whose place it takes in site-level `apart` and `together` groups. The mesh's log is not asked,
+   * because the mesh may have lost its majority with that VM's site.
    */
   readonly replaces?: VmId | undefined
   readonly twinOf?: VmId | undefined

@@ -1,7 +1,7 @@
 /**
- * Keeps the labels of this host's disks (protocols/disk-label.ts). Disks get them from their VM's grant (its stored
- * permission to run here): after a creation, a move, a restore or an update, and once after an upgrade of Godwit.
- * Invariant: a label that contradicts the fleet's record is reported to the site's log, and never overwritten.
+ * Keeps the labels of this host's disks (protocols/disk-label.ts). Disks get them from their VM's grant: after a
+ * creation, a move, a restore or an update, and once after an upgrade of Godwit. Invariant: a label that contradicts
+ * the fleet's record is reported to the site's log, and never overwritten.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Grant } from '../../../storage/records.ts'

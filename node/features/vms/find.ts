@@ -1,7 +1,4 @@
-/**
- * Answers a peer that looks for a VM and its twins (VMs that replace it or were restored from its backups) at this site
- * (node/toolkit/resolver.ts).
- */
+/** Answers a peer that looks for a VM and its twins at this site (node/toolkit/resolver.ts). */
 import type { VmId } from '../../../protocols/ids.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
 import { generationOf, silentIn } from '../../state/recovery.ts'

@@ -273,8 +273,8 @@ function reportedBy(context: Context, id: string): Map<VmId, Entry> {
       withLoss(context, {
         ...vm,
         why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
-        // Another site's digest (its summary of VMs and hosts) has no job ids, so the id comes from the mesh's log, which
-        // has every move between sites.
+        // Another site's digest has no job ids, so the id comes from the mesh's log, which has every move between
+        // sites.
         job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
         site,
         createdAt: createdAt(vm.id),

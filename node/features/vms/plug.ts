@@ -14,8 +14,8 @@ import { specOf } from '../../vm/spec/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
- * The time to wait for the VM's grant (the host's stored permission to run it) to catch up with the site's log, and for
- * a recovery point in progress. It is shorter than the timeout of a forwarded request.
+ * The time to wait for the VM's grant to catch up with the site's log, and for a recovery point in progress. It is
+ * shorter than the timeout of a forwarded request.
  */
 const BUSY_MS = 60_000
 const AGAIN_MS = 250

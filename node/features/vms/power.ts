@@ -94,8 +94,8 @@ function* checkBar(context: Context, vm: SiteVm): Routine {
 }
 
 /**
- * Runs `start`, unless the VM is off and its twin (the same machine under another VM id, such as a fork) runs or is being
- * started. Other sites are asked only if some site has reported a twin, so that ordinary starts do not wait for them.
+ * Runs `start`, unless the VM is off and its twin runs or is being started. Other sites are asked only if some site has
+ * reported a twin, so that ordinary starts do not wait for them.
  */
 function withoutTwin(context: Context, vm: SiteVm, start: () => Routine<VmView>): Routine<VmView> {
   const { id, host, name } = vm

@@ -79,8 +79,8 @@ export function* waitUntilReleased(context: Context, vm: SiteVm, force = false):
 }
 
 /**
- * Returns whether this host may start or stop a VM without a majority. It must hold the newest grant (permission to run
- * the VM). No move, no promise to give the VM up, and no standby's lease may be able to give the VM to another host.
+ * Returns whether this host may start or stop a VM without a majority. It must hold the newest grant. No move, no
+ * promise to give the VM up, and no standby's lease may be able to give the VM to another host.
  */
 function mayWish(
   { agreement, config, moves, pairs, unconfirmedGrants, vms }: Context,

@@ -34,10 +34,7 @@ export const WORK_COMPLETION: Loop<Context> = {
 const dueWork = (context: Context): Work[] =>
   context.vms.pendingWork.released().filter((work) => !awaitsHost(context, work))
 
-/**
- * Whether a record of unfinished work waits for the end of a guest, or for the write of a VM's grant (its permission to
- * run on this host).
- */
+/** Whether a record of unfinished work waits for the end of a guest, or for the write of a VM's grant. */
 function awaitsHost({ agreement, config, vms }: Context, work: Work): boolean {
   if (work.kind === 'drill' || work.kind === 'addresses') return false
   if (work.kind === 'shutdown') return vms.hasGuest(work.vm) || vms.view(work.vm)?.state === 'unknown'

@@ -253,10 +253,7 @@ export const POINT_QUESTIONS = {
       origin: shaped(origin),
       host: z.string().max(64),
       start: z.boolean(),
-      /**
-       * For a fork (a new VM that replaces a lost one) with placement rules by site, the VM of another site that the
-       * fork replaces.
-       */
+      /** For a fork with placement rules by site, the VM of another site that the fork replaces. */
       replaces: vm.optional(),
       /** The VM whose machine identity the new VM shares (node/vm/twins.ts). */
       twinOf: vm.optional(),

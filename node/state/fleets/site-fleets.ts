@@ -108,8 +108,7 @@ export const member = record({
 export type Member = Of<typeof member>
 
 /**
- * A VM's place in a fleet. The VM's grant (its host's stored right to run it) has a copy, from which a recovered log
- * learns of an update that it has lost.
+ * A VM's place in a fleet. The VM's grant has a copy, from which a recovered log learns of an update that it has lost.
  */
 export const membership = record({ fleet: name, member })
 export type Membership = Of<typeof membership>

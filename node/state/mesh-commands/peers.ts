@@ -105,9 +105,9 @@ export const PEERS = {
   }),
 
   /**
-   * Removes a peer from the mesh. Grants (hosts' rights to run VMs) and the VMs' home sites stay, and a host that has
-   * not presented its grants after a recovery still has to. `orphans` is the number of VMs on the peer, and `by` is the
-   * peer at which the operator gave the command.
+   * Removes a peer from the mesh. Grants and the VMs' home sites stay, and a host that has not presented its grants
+   * after a recovery still has to. `orphans` is the number of VMs on the peer, and `by` is the peer at which the
+   * operator gave the command.
    */
   'peer-remove': meshRow({
     peer: peerId,

@@ -30,8 +30,8 @@ export const RECOVERIES = {
   }),
 
   /**
-   * Reports a grant (a right to run a VM) that a host holds to the recovered log. The grant proves a completed move
-   * that this log may have lost. The VM's home site with the higher epoch wins.
+   * Reports a grant that a host holds to the recovered log. The grant proves a completed move that this log may have
+   * lost. The VM's home site with the higher epoch wins.
    */
   'present-grant': meshRow({ peer: peerId, generation, vm: vmId, epoch, disks })({
     by: itself('peer'),
@@ -58,7 +58,7 @@ export const RECOVERIES = {
     },
   }),
 
-  /** Records that a host has reported all its grants (its rights to run VMs) after a recovery of the log. */
+  /** Records that a host has reported all its grants after a recovery of the log. */
   presented: meshRow({ peer: peerId, generation })({
     by: itself('peer'),
     uncommitted: 'dropped',

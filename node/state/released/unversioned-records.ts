@@ -1,7 +1,7 @@
 /**
- * Defines what the recovery of a log does with VM records and grants (a host's own records that it may run a VM) from
- * below feature level OWNED_FACTS, which have no version. It cannot tell which of the two is newer, so it only saves
- * the host's disks. Released logs depend on these results, so this file is frozen.
+ * Defines what the recovery of a log does with VM records and grants from below feature level OWNED_FACTS, which have
+ * no version. It cannot tell which of the two is newer, so it only saves the host's disks. Released logs depend on
+ * these results, so this file is frozen.
  */
 import { TRANSITIONS } from '../../../protocols/features.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -15,15 +15,15 @@ import type { SiteState, SiteVm } from '../site.ts'
 import { agreedSpec } from '../vm-spec.ts'
 
 /**
- * Whether a recovered log takes the VMs' lists of disks from this host's grants (its stored rights to run VMs), which
- * it does until the host has reported them all.
+ * Whether a recovered log takes the VMs' lists of disks from this host's grants, which it does until the host has
+ * reported them all.
  */
 export const takesDisksFrom = (state: SiteState, level: number, host: string): boolean =>
   level >= TRANSITIONS && isUnheard(state, host)
 
 /**
- * Whether a VM's grant (its stored permission to run on this host) has other disks or volumes than the site's log.
- * Following the log could then drop an attached volume.
+ * Whether a VM's grant has other disks or volumes than the site's log. Following the log could then drop an attached
+ * volume.
  */
 export const hasOtherDisks = (grant: Grant, record: SiteVm): boolean => layoutOf(grant) !== layoutOf(record)
 

@@ -99,9 +99,9 @@ export const ARRIVALS = {
   }),
 
   /**
-   * Presents a host's grant (its right to run a VM) that this log may have lost in a recovery (recovery.ts). The
-   * highest epoch wins. A record with a `version` was merged with the log's record by its host (merge-record.ts), and
-   * also replaces a record of the same epoch.
+   * Presents a host's grant that this log may have lost in a recovery (recovery.ts). The highest epoch wins. A record
+   * with a `version` was merged with the log's record by its host (merge-record.ts), and also replaces a record of the
+   * same epoch.
    */
   'present-grant': siteRow(
     withVmRecord({
@@ -124,8 +124,8 @@ export const ARRIVALS = {
     apply(state, { generation: presentedIn, vm: id, ...vm }, at) {
       const known = state.vms[id]
       if (presentedIn !== generationOf(state)) return ok(known?.epoch ?? vm.epoch)
-      // A log that was never recovered has lost nothing, so its records win over any grant (a host's permission to run
-      // a VM) from a competing recovery that lost to it.
+      // A log that was never recovered has lost nothing, so its records win over any grant from a competing recovery
+      // that lost to it.
       const isComplete = generationOf(state) === 0 && at.level >= MOVES_ACROSS_RECOVERIES
       const isOwn = known?.host === vm.host && compareEpochs(known.epoch, vm.epoch) === 0
       if (vm.version !== undefined) {
@@ -133,8 +133,8 @@ export const ARRIVALS = {
         if (isOwn) storeMerged(state, id, vm, at)
       } else if (isOwn && takesDisksFrom(state, at.level, vm.host))
         changeRecord(state, known, { spec: withDisksOf(vm, known) }, at)
-      // The VM's tombstone counts too: the host may have proposed its grant (its record that it may run the VM) before
-      // it deleted the VM, and that entry may be applied after the deletion.
+      // The VM's tombstone counts too: the host may have proposed its grant before it deleted the VM, and that entry
+      // may be applied after the deletion.
       for (const held of [deletedUnder(state, id), known?.epoch])
         if (held !== undefined && (isComplete || compareEpochs(held, vm.epoch) >= 0)) return ok(held)
       storeMerged(state, id, vm, at)

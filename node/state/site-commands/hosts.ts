@@ -85,7 +85,7 @@ export const HOSTS = {
     },
   }),
 
-  /** Records that a host has reported all its grants (its stored rights to run VMs) after a recovery of the site's log. */
+  /** Records that a host has reported all its grants after a recovery of the site's log. */
   presented: siteRow({ host: peerId, generation })({
     by: itself('host'),
     uncommitted: 'dropped',

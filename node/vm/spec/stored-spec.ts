@@ -18,7 +18,7 @@ const FIRST_RELEASE_KEYS: ReadonlySet<string> = new Set(
   image sizeMiB kind bridge mac userData metaData`.split(/\s+/),
 )
 
-/** A VM's record in a log, or a grant (the record on a host's disk that lets it run the VM). */
+/** A VM's record in a log, or a grant. */
 type Stored = { readonly spec: string }
 type Path = readonly PropertyKey[]
 type Parsed = { readonly spec: VmSpec; readonly unsupported: readonly string[] }

@@ -1,7 +1,6 @@
 /**
  * Checks that what a host has applied is never undone. A recovered log may lose commands, but a command that has
- * reached the grant (the host's stored record of its right to run the VM) stays in effect until another command changes
- * the same property.
+ * reached the grant stays in effect until another command changes the same property.
  */
 import { specOf } from '../../../node/vm/spec/stored-spec.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
@@ -13,8 +12,7 @@ import type { Shops } from '../shops.ts'
 import { allows, isDrill } from './changes.ts'
 
 /**
- * A grant (a host's record of its right to run a VM) with the VM's properties in it, and for each property the time at
- * which the host applied its present value.
+ * A grant with the VM's properties in it, and for each property the time at which the host applied its present value.
  */
 type Seen = { readonly grant: Grant; readonly aspects: Aspects; readonly appliedMs: Map<string, number> }
 

@@ -1,6 +1,6 @@
 /**
- * Serves a base (the backing file of a VM's disk) to one NBD client. It is used by the process that writes the base,
- * and by the peer when it serves the complete file.
+ * Serves a base to one NBD client. It is used by the process that writes the base, and by the peer when it serves the
+ * complete file.
  */
 import type { Socket } from 'node:net'
 import { ParserInput } from '../../nbd/parser-input.ts'

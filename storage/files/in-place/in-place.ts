@@ -140,9 +140,8 @@ export class InPlace {
   }
 
   /**
-   * Turns chunks of an image into references into the base (a disk's backing file) that was written from that image,
-   * unless they refer to the base of another disk. Each chunk is read back first, and rewritten if it has changed on
-   * disk.
+   * Turns chunks of an image into references into the base that was written from that image, unless they refer to the
+   * base of another disk. Each chunk is read back first, and rewritten if it has changed on disk.
    * @returns How many chunks became references, and how many are damaged in the file and could not be repaired from the
    * store.
    */

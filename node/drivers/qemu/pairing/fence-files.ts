@@ -10,8 +10,7 @@ import { because } from '../../../../protocols/causes.ts'
 
 export type FenceState = {
   /**
-   * Whether the keeper (the guest's parent process) can freeze the guest when its lease ends. A keeper that an earlier
-   * release has started cannot.
+   * Whether the keeper can freeze the guest when its lease ends. A keeper that an earlier release has started cannot.
    */
   readonly canFence: boolean
   /**

@@ -23,7 +23,7 @@ type Shared = {
   readonly mesh: { readonly state: MeshState; readonly generation: number }
   /** Proposes a command, and waits until this peer's copy of the log has its result. */
   readonly proposeMesh: (command: MeshCommand) => Routine<unknown>
-  /** Whether this host's guests and grants (its stored rights to run VMs) are known, and it may act on them. */
+  /** Whether this host's guests and grants are known, and it may act on them. */
   readonly isReady: () => boolean
 }
 

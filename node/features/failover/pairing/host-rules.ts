@@ -27,8 +27,8 @@ export type Sight = {
   /** The generation of the site's log, as far as this host has applied that log. */
   readonly generation: number
   /**
-   * Whether the site's log places the VM on this host under the epoch of its grant (its permission to run here).
-   * `agreed` is the log's state of the pairing with the standby for that epoch.
+   * Whether the site's log places the VM on this host under the epoch of its grant. `agreed` is the log's state of the
+   * pairing with the standby for that epoch.
    */
   readonly isPlaced: boolean
   readonly agreed: Pair | undefined
@@ -110,8 +110,7 @@ export function isForgotten({
 /**
  * Returns whether this host's record of the VM's pairing with a standby comes from a backup and the site's log was
  * recovered too, so that both may lack a failover lease. The standby of that lease can take the VM over in the log's
- * older generation until it has presented its grants (its permissions to run VMs) to the new generation. Any host may
- * be that standby.
+ * older generation until it has presented its grants to the new generation. Any host may be that standby.
  */
 export function isInDoubt(
   { incarnation, link, note }: Pick<Sight, 'incarnation' | 'link' | 'note'>,
@@ -145,8 +144,8 @@ function nextNote(sight: Sight): PairNote | undefined {
   const { lease, ...held } = note ?? { lease: undefined }
   if (lease !== undefined && note !== undefined && isReleased(note, lease, sight)) return held as PairNote
   // A record of the VM's pairing with its standby that comes from a restored data folder keeps the folder's old
-  // incarnation number until the site's log confirms this host's grant (its permission to run the VM), because the
-  // restored grant may lack the log's epoch.
+  // incarnation number until the site's log confirms this host's grant, because the restored grant may lack the log's
+  // epoch.
   const known = sight.isPlaced ? incarnation : (note?.incarnation ?? incarnation)
   const terms = { vm, epoch, incarnation: known, ...termsOf(sight) }
   const isOvertaken = note !== undefined && (agreed?.n ?? -1) >= note.n && !isAgreed(note, sight)

@@ -205,10 +205,7 @@ const whyFailing = (standby: string, failure: Failure): Reason =>
     ? atHost(standby, because('disk-full', 'does not keep up with the log of its site; its disk may be full'))
     : reasonOf(failure)
 
-/**
- * Returns the VM's record in the site's state, if it names this host under the same epoch as the grant (this host's
- * right to run the VM).
- */
+/** Returns the VM's record in the site's state, if it names this host under the same epoch as the grant. */
 export function placedBy({ vms }: SiteState, { epoch, vm }: Grant, self: string): SiteVm | undefined {
   const record = vms[vm]
   return record?.host === self && compareEpochs(record.epoch, epoch) === 0 ? record : undefined

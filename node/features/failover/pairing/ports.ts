@@ -32,7 +32,7 @@ type Shared = {
     heardLeader(): PeerId
   }
   propose(command: SiteCommand, done: Done<unknown>): void
-  /** Whether this host's guests and grants (its stored rights to run VMs) are known, and it may act on them. */
+  /** Whether this host's guests and grants are known, and it may act on them. */
   isReady(): boolean
   nameOf(peer: PeerId): string
   /** Notifies the peer that a guest may start, or that a VM's displayed state has changed. */

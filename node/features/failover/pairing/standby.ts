@@ -195,8 +195,8 @@ export class Standby {
   }
 
   /**
-   * Returns whether the disks of this grant (the right to run a VM) must come from this host's synchronous copy. The
-   * grant's `origin` normally says so, but a log recovery may have lost it.
+   * Returns whether the disks of this grant must come from this host's synchronous copy. The grant's `origin` normally
+   * says so, but a log recovery may have lost it.
    */
   hasTaken({ disks, origin, vm }: Grant): boolean {
     const copy = this.#ports.copies.of(vm)

@@ -65,8 +65,8 @@ export function forSilentVoter(vm: VmView, known: Known, { host }: Cause): Remed
 /** Returns the remedy for a site that lacks a voter although its own hosts are in service. */
 export function forFewVoters(vm: VmView, known: Known): Remedy {
   const far = peersFor(known, vm.site).filter(({ site }) => site !== vm.site)
-  // A site with three peers may need a witness (a voter at another site), because one peer may be configured not to
-  // vote. A site with two peers reports a lack of voters only if it has a witness already.
+  // A site with three peers may need a witness, because one peer may be configured not to vote. A site with two peers
+  // reports a lack of voters only if it has a witness already.
   const near = known.peers.filter(({ site }) => site === vm.site)
   if (near.length >= 3 && far.some(isUsable)) return addWitness(vm, known)
   return {

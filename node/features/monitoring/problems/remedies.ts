@@ -222,10 +222,7 @@ export function forStranded(vm: VmView, known: Known, lifted: Remedy | undefined
   return lastResort(known, { next, does })
 }
 
-/**
- * Advises deleting a VM whose twin (the same machine under another VM id, such as its replacement after a failover) is
- * running, because the VM cannot be brought back while its twin runs.
- */
+/** Advises deleting a VM whose twin is running, because the VM cannot be brought back while its twin runs. */
 function forReplaced(vm: VmView, { vms }: Known): Remedy | undefined {
   const twin = runningTwinOf(vm, vms)
   if (twin === undefined) return undefined

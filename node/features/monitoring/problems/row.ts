@@ -192,10 +192,7 @@ export const waitsForMesh = (vm: VmView): boolean =>
   vm.siteFailover?.state === 'waits' && (vm.siteFailover.since !== undefined || isFenced(vm))
 export const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 export const isLost = ({ hostState }: VmView): boolean => isHostSilent(hostState)
-/**
- * Returns the running twin (the same machine under another VM id, such as a fork) because of which a start or a
- * failover of the given VM fails with TWIN_RUNS.
- */
+/** Returns the running twin because of which a start or a failover of the given VM fails with TWIN_RUNS. */
 export const runningTwinOf = ({ id }: Pick<VmView, 'id'>, vms: readonly VmView[]): VmView | undefined =>
   vms.find((vm) => vm.id !== id && vm.wanted === 'running' && !isLost(vm) && isSameMachine(vm.id, id))
 

@@ -68,8 +68,7 @@ export class Departures {
   }
 
   receive(from: PeerId, message: Message): void {
-    // A start failure confirms the move too, because the new host stores its grant (its right to run the VM) before it
-    // starts the guest.
+    // A start failure confirms the move too, because the new host stores its grant before it starts the guest.
     const isFailing = message.kind === 'progress' && message.startFailure !== undefined
     if ((message.kind !== 'running' && !isFailing) || this.#confirmed.has(message.m)) return
     const { vms } = this.#deps
@@ -90,9 +89,8 @@ export class Departures {
   }
 
   /**
-   * For a VM that this host has promised to give up in a move, returns its grant (its permission to run here), that
-   * promise and the destination. A promise written by the first release names no destination, so its VM leaves without
-   * a confirmation.
+   * For a VM that this host has promised to give up in a move, returns its grant, that promise and the destination. A
+   * promise written by the first release names no destination, so its VM leaves without a confirmation.
    */
   #departureOf(vm: VmId): Departure | undefined {
     const { vms } = this.#deps

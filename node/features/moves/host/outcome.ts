@@ -97,7 +97,7 @@ export function outcomeOf(
   const promise = vms.promiseOf(vm)
   if (promise?.m === m) {
     // A newer epoch on another host proves that the destination has taken the VM: a log recovery has lost the `take`
-    // entry that completed the move, and the destination has since reported its grant (its right to run the VM).
+    // entry that completed the move, and the destination has since reported its grant.
     const isNewer = record !== undefined && compareEpochs(record.epoch, promise.epoch) > 0
     if (isNewer && record.host !== self) return 'taken'
     // A deletion under a newer epoch also proves that the destination has taken the VM. Otherwise the VM, which has no

@@ -69,8 +69,8 @@ export class HealthWatcher {
   }
 
   /**
-   * Starts the timer of the health checks if needed, after a guest or a grant (this host's right to run a VM) has
-   * changed. A host without watched VMs runs no timer.
+   * Starts the timer of the health checks if needed, after a guest or a grant has changed. A host without watched VMs
+   * runs no timer.
    */
   update(): void {
     if (this.#tasks.isStopped) return

@@ -99,10 +99,7 @@ export type MergePorts = {
    * within `inTurn`.
    */
   readonly withdraw: (image: ImageId, disk: Disk) => Promise<void>
-  /**
-   * Returns whether a new base (the backing file of a disk) is being written. Its writer may be reading chunks from
-   * this disk's base.
-   */
+  /** Returns whether a new base is being written. Its writer may be reading chunks from this disk's base. */
   readonly isRead: () => boolean
   /** Gives the space that a merge step has freed back to the reserve for merges (reserve.ts). */
   readonly refillReserves: () => Promise<void>
