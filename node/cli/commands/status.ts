@@ -1,4 +1,5 @@
 /** `status`: what is wrong, then a summary, on one screen. A pipe and `-o wide` get everything. */
+import type { StatusView } from '../../rpc/views.ts'
 import { clean } from '../../base/text.ts'
 import { envelope } from '../../endpoints/control/envelope.ts'
 import type { Command } from '../command.ts'
@@ -23,9 +24,10 @@ export const STATUS: Command = {
 async function status(session: Session): Promise<number> {
   const answered = await session.ask('status', {})
   const { io, output } = session
-  const { cutOffFrom, problems, survival, trust } = answered.value
-  const isShort = output.isBrief === true
-  if (session.isText) {
+  // An operator of a project or a site gets no `problems` if its scope has none, and is not told that all is well.
+  const { cutOffFrom = [], problems, survival, trust } = answered.value as Partial<StatusView>
+  const isShort = output.isBrief === true && problems !== undefined
+  if (problems !== undefined && session.isText) {
     const textOf = isShort ? fewProblemsText : problemsText
     io.out(problems.length === 0 ? noProblemText(cutOffFrom) : textOf(problems, io.nowMs(), output.colour))
   }
@@ -35,7 +37,7 @@ async function status(session: Session): Promise<number> {
       session.note(`warning: ${warning}`)
     return 0
   }
-  if (output.format === 'table') io.out(`${clean(figuresText(answered.value))}\n\n`)
+  if (output.format === 'table' && problems !== undefined) io.out(`${clean(figuresText(answered.value))}\n\n`)
   for (const lines of session.isText ? [survival?.lines, trust, withoutCopyLines(answered.value)] : [])
     if (lines?.length) io.out(`${lines.map((line) => clean(line)).join('\n  ')}\n\n`)
   await session.show('status', answered)

@@ -377,7 +377,10 @@ test('status begins with what is wrong and what to type, in a table only', async
     ),
   )
   t.regex((await type(peer, ['status', '-o', 'csv'])).stdout, /^peer,/)
-  const { problems } = statusView
+  const { problems, ...ofOneScope } = statusView
+  const scoped = await served({ status: ofOneScope })
+  t.regex((await type(scoped, ['status'])).stdout, /^peer: /)
+  await scoped.end()
   const well = await served({ status: { ...statusView, cutOffFrom: [], problems: problems.slice(1) } })
   t.regex((await type(well, ['status'])).stdout, /^All is well\.\n\nharbour\/crane sees /)
   await well.end()
