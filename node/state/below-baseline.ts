@@ -19,6 +19,8 @@ const MESH_PASSING: Passing<MeshCommand> = {
   found: [],
   'peer-drain': [],
   'peer-remove': ['by', 'idle', 'labels', 'revokes'],
+  // The record of a sleeping host holds the level of its release, so its end must not wait for the level.
+  'peer-sleep': [],
 }
 
 const SITE_PASSING: Passing<SiteCommand> = {

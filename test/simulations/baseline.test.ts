@@ -330,3 +330,14 @@ test('the mesh of a fleet of hosts reaches the baseline without a site that stay
     await fleet.until('the baseline', () => level() === BASELINE_LEVEL, PASS_OVER_MS)
   })
 })
+
+test('a host that has slept under the old release does not keep the mesh below the baseline', (t) => {
+  const mesh = new OldMesh({ aa: 3 })
+  const { id: peer } = mesh.host('aa-3').terms
+  const sleep = { isAsleep: true, level: OLD_LEVEL }
+  mesh.context('aa-1').agreement.proposeMesh({ kind: 'peer-sleep', peer, sleep }, () => {})
+  mesh.until('the record', () => mesh.context('aa-2').agreement.mesh.state.peers[peer]?.sleep !== undefined)
+  mesh.upgrade('aa-1', 'aa-2', 'aa-3')
+  mesh.untilLevel(FEATURE_LEVEL, ['aa-1', 'aa-2', 'aa-3'], 60_000)
+  t.is(codeOf(mesh.label('aa-1', 'a')), 'ok')
+})

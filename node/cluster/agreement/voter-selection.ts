@@ -10,7 +10,8 @@
 import type { Clock } from '../../../protocols/clock.ts'
 import { answerOf } from '../../../protocols/codec.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { REQUEST_MS } from '../../../protocols/limits.ts'
+import { BASELINE_LEVEL } from '../../../protocols/features.ts'
+import { BASELINE_SILENCE_MS, REQUEST_MS } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { isVoter, membersOf } from '../../../protocols/raft/configuration.ts'
 import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
@@ -162,6 +163,7 @@ class GroupSelection {
    * group.
    */
   #roles: Roles | undefined
+  #ledSinceMs: number | undefined
   /** The members that have announced their stop, with the times of the first and the latest announcement. */
   readonly #leaving = new Map<MemberId, { readonly sinceMs: number; readonly lastMs: number }>()
   readonly #startedMs: number
@@ -243,6 +245,7 @@ class GroupSelection {
     // All hosts of a site are members of its group, at least as learners. In the mesh's group only candidates are
     // members (node/cluster/raft/log-followers.ts).
     this.#roles ??= newRoles(this.#kind, this.#kind === 'site', nowMs)
+    this.#ledSinceMs ??= nowMs
     this.#survey.update(nowMs)
     const { configuration: members } = this.group.status()
     if (members.votersOutgoing.length > 0) this.#updateSoon(JOINT_UPDATE_MS)
@@ -252,7 +255,10 @@ class GroupSelection {
   }
 
   knownOutside(): number {
-    return Math.min(...this.#survey.spares().map((peer) => this.surveyedLevel(peer) ?? 0))
+    // A peer that never answers must not keep the group below the baseline, where most proposals are held.
+    const ledMs = this.#ports.clock.nowMs() - (this.#ledSinceMs ?? Infinity)
+    const unanswered = ledMs >= BASELINE_SILENCE_MS ? BASELINE_LEVEL : 0
+    return Math.min(...this.#survey.spares().map((peer) => this.surveyedLevel(peer) ?? unanswered))
   }
 
   surveyedLevel(peer: PeerId): number | undefined {
@@ -355,6 +361,7 @@ class GroupSelection {
   #forget(): void {
     this.#planned = undefined
     this.#roles = undefined
+    this.#ledSinceMs = undefined
     this.#survey.clear()
     this.#leaving.clear()
   }
