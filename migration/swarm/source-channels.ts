@@ -49,7 +49,7 @@ export type SourceChannel = {
   isSource: boolean
   /** Whether the source super-seeds, and so must be told which chunks this peer gains. */
   superSeeds: boolean
-  /** The source's announcement that it can send blocks, or undefined if it has made none. */
+  /** Whether the source has announced that it can send blocks. */
   sendsBlocks: boolean
 }
 

@@ -36,7 +36,8 @@ const DELTA_BYTES_MAX = BATCH_BYTES_MAX + BATCH_BYTES_MAX / 256 + CHUNK_FRAME_SL
 export const BLOCK_SHAPES = {
   /**
    * Source → downloader: the source also supports sending single blocks of a chunk. With `heartbeat`, the source
-   * repeats this message while it works on a request.
+   * repeats this message while it works on a request. It is always set, because a downloader of 0.3.0 gives up sooner
+   * without it.
    */
   blocks: record({ heartbeat: optional(boolean) }),
   /**

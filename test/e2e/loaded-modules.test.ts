@@ -16,7 +16,7 @@ const VM_LIST: Uses = {
   '@exodus/bytes': 'decodes the files that commands take, and the configuration',
   'node/{main.ts,base,base/config,endpoints/control}': 'finds the peer, and asks it',
   'node/cli{,/columns,/commands,/commands/*,/completion,/input,/output,/waits}': 'the table of all commands',
-  'node/{vm,vm/!(imports),base/events/plain-text.ts,rpc/budget-text.ts,drivers/network/rule-text.ts}':
+  'node/{vm,vm/!(imports),endpoints/status/page/job-steps.ts,base/events/plain-text.ts,rpc/budget-text.ts,drivers/network/rule-text.ts}':
     'flags of a spec, and the texts of columns',
   'node/cli/credentials/key-file.ts': 'the rows of backup',
   'node/rpc/exact-names.ts': 'the rows of commands that destroy something',

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { Failure } from '../../../protocols/errors.ts'
 import { runCli } from '../../../node/cli/program.ts'
-import { fakeIo, health, refusing, type Replies, served, stoppedVm } from './support.ts'
+import { fakeIo, health, peerView, refusing, type Replies, served, stoppedVm } from './support.ts'
 
 async function type(t: ExecutionContext, argv: string[], replies: Replies = {}, io = fakeIo()) {
   const { end, peer, socket } = await served(replies)
@@ -129,11 +129,10 @@ test('peer remove --force names the VMs that stay, and how to admit the peer aga
 })
 
 test('peer drain names the VMs that stay', async (t) => {
-  const { asked, err } = await type(t, ['peer', 'drain', 'crane'])
+  const drained = { ...peerView, draining: true, holds: ['web'] }
+  const { asked, err } = await type(t, ['peer', 'drain', 'crane'], { 'peer.drain': drained })
   t.deepEqual(asked as unknown[], [
     { method: 'peer.drain', params: { name: 'crane', undo: false, dryRun: false } },
-    { method: 'peer.drain', params: { name: '12D3KooWHarbour1', undo: false, dryRun: true } },
-    { method: 'vm.list', params: { whole: true } },
   ])
   t.regex(
     err,

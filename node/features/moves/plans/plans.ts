@@ -38,7 +38,7 @@ const LOOK_MS = 250
 const AWAY_MS = 30 * 60_000
 
 /** The failure for a plan that no log can store. The command line then runs the plan itself. */
-const NOT_KEPT: Failure = { code: 'UNSUPPORTED', what: 'a plan of this size, or with an older peer,' }
+const NOT_KEPT: Failure = { code: 'UNSUPPORTED', what: 'a plan of this size' }
 
 const leading = memory((): { plans?: PlanRunner } => ({}))
 

@@ -34,7 +34,6 @@ for (const [from, cpu, to, why] of MOVES)
   test(`from ${from} to ${to} with ${JSON.stringify(cpu).slice(-20)}: ${why.source}`, (t) => {
     const guest = withReachableBits(guestOn(from, cpu), platformOf(from))
     t.regex(whyCold(guest, platformOf(to)), why)
-    t.regex(whyCold(guest, platformOf(to)), why)
   })
 
 test('every guest fits a host like its own, and its engine fits a message', (t) => {

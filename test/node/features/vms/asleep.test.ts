@@ -11,11 +11,7 @@ test('a guest that suspends itself is listed as asleep at every peer, and can be
     mesh.until('it is listed as asleep', () => ['aa-1', 'aa-2', 'bb-1'].every(isAsleep))
   }
   suspend()
-  t.like(
-    mesh.value('aa-1', 'vm.page', { of: 'host', after: '' }),
-    { vms: [{ state: 'paused' }] },
-    'as older peers read it',
-  )
+  t.like(mesh.value('aa-1', 'vm.page', { of: 'host', after: '' }), { vms: [{ state: 'asleep' }] })
   t.like(mesh.value('bb-1', 'vm.resume', { name: 'web' }), { state: 'running' })
   suspend()
   t.like(mesh.value('aa-2', 'vm.start', { name: 'web' }), { state: 'running' })
