@@ -66,7 +66,10 @@ const MARKS: { readonly [N in MarkName]-?: Row<Mark<N>> } = {
   },
   // The time changes with each replica, so only its presence counts.
   safeAt: { lasting: () => true },
-  copies: { lasting: (copies) => copies.map(({ holder, isCurrent }) => [holder, isCurrent]) },
+  copies: {
+    lasting: (copies) =>
+      copies.map(({ holder, isCurrent, isUnconfirmed }) => [holder, isCurrent, isUnconfirmed]),
+  },
   unprotected: {},
 }
 
