@@ -93,7 +93,7 @@ const TRIPS = {
    */
   before: { off: 8, cold: 12, warm: 16, live: 16 },
   /** The round trips that a cold move takes while its guest is off. */
-  off: 9,
+  off: 7,
   /** The pause of a live move includes half a round trip, in which the offer travels to the destination. */
   pause: 0.5,
 }

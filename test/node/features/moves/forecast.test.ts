@@ -48,7 +48,7 @@ test('without the speed of the link only bytes are predicted, unless they are fe
 test('a guest with more memory is given more time to shut down, up to half a minute', (t) => {
   const downtime = (mib: number) =>
     figuresOf({ ...LINK, wireBytes: 3_000, guest: 'cold', memoryBytes: mib * MIB }).ranges?.downtimeSeconds
-  t.like([downtime(64), downtime(512), downtime(65_536)], [{ high: 3.1 }, { high: 11.4 }, { high: 26.4 }])
+  t.like([downtime(64), downtime(512), downtime(65_536)], [{ high: 2.8 }, { high: 11.2 }, { high: 26.2 }])
 })
 
 test('the top of the time of a live move is at most four times its bottom', (t) => {
@@ -93,7 +93,7 @@ test('a move that runs tells for how long the guest will be off, as soon as its 
     expectedStandstillMs: 360,
     standstillRangeMs: { low: 181, high: 820 },
   })
-  t.is(expectedDowntime('it was asked for', LINK, 256 * MIB).expectedStandstillMs, 3_739)
+  t.is(expectedDowntime('it was asked for', LINK, 256 * MIB).expectedStandstillMs, 3_579)
   t.is(expectedDowntime(undefined, LINK, 256 * MIB).expectedStandstillMs, null)
   const mesh = new Mesh()
   mesh.running('web', 'aa-1')
