@@ -38,7 +38,7 @@ test('every route answers as its schema and the OpenAPI document describe', asyn
   const answers = []
   for (const { method, path } of READS) {
     const response = await get(method === 'network.show' ? `${path}?name=shop` : path)
-    answers.push({ method, path, response, body: (await response.json()) as unknown })
+    answers.push({ method, path, response, body: await response.json() })
   }
   for (const { body, method, path, response } of answers) {
     t.is(response.status, 200, path)

@@ -218,7 +218,7 @@ test('secrets open on a host that was no recipient, and neither for another proj
 
   // A move begins while the user data is being read.
   const { moves, ports } = mesh.context('bb-1')
-  const { get } = ports.userData
+  const get = ports.userData.get.bind(ports.userData)
   ports.userData.get = (...terms) => {
     moves.activeMove = () => 'm'
     get(...terms)
