@@ -73,7 +73,8 @@ export function* foresee(context: Context, does: SleepJob['does']): Routine<stri
   const soleCopies = yield* findDue(context, 'sleep')
   const names = (peers: PeerId[]): string[] => peers.map((peer) => nameOfPeer(context, peer))
   return [
-    listing('move', vms),
+    // A dry run names every VM that the command would move.
+    vms.length > 0 ? `move ${vms.join(', ')}` : undefined,
     listing('hand over', namesOf(soleCopies)),
     listing('give up its vote in', votesOf(context, self).votes),
     listing(`arm ${card?.macs.join(', ')} for magic packets from`, names(byPacket)),
