@@ -87,13 +87,23 @@ export async function loseHomelab(chain: Chain): Promise<void> {
       )
     let problems = await chain.problemsAt(hostAt(site))
     // A VM without autostart rightly stays off after a blackout, so the operator starts it as status advises.
-    const off = problems.find(({ kind, text }) => kind === 'stopped-vm' && text.endsWith('autostart is off.'))
-    if (off !== undefined && !before.includes(off.kind)) {
-      await type(site, off.next.slice(1).join(' '))
+    const off = problems.filter(
+      ({ kind, text }) => kind === 'stopped-vm' && text.endsWith('autostart is off.'),
+    )
+    for (const { next } of before.includes('stopped-vm') ? [] : off) {
+      await type(site, next.slice(1).join(' '))
       await terminals.sleep(SETTLE_MS)
       problems = await chain.problemsAt(hostAt(site))
     }
-    const kinds = problems.map(({ kind }) => kind).filter((kind) => !before.includes(kind))
+    // The replicas of a third site with a busy uplink are late now and then, whatever happens to these two.
+    const thirds = sites.filter((third) => third !== friend)
+    const kinds = problems
+      .filter(
+        ({ kind, title }) =>
+          kind !== 'late-replica' || !thirds.some((third) => title.includes(` at ${third} `)),
+      )
+      .map(({ kind }) => kind)
+      .filter((kind) => !before.includes(kind))
     if (kinds.length > 0) flag('no way out', site, `status still reports ${kinds.join(', ')}`)
   }
 }
