@@ -52,6 +52,8 @@ type Disk = {
   /** The volume's new name, in the form of `nameOf`, if it was renamed on arrival at another site. */
   alias?: string
   readonly volume: string | undefined
+  /** The generation of the site's log under which a guest first used the disk. */
+  readonly madeIn: number
   /** The last acknowledged test write (stamp), which the next guest has to find on the disk. */
   last: Stamp | undefined
   /** Whether the disk's only copy was on a host that has died. */
@@ -219,7 +221,10 @@ export class Data {
       if (known === undefined) return
       Object.assign(here, { site: known.site, epoch: known.epoch })
     }
-    const disk: Disk = Object.assign(known ?? { volume }, here, { last: known?.last, isLost: false })
+    const disk: Disk = Object.assign(known ?? { volume, madeIn: epoch[2] }, here, {
+      last: known?.last,
+      isLost: false,
+    })
     if (known === undefined || !follows(found, known.last)) disk.last = found
     this.#disks.add(disk)
     if (readOnly === true) return
@@ -231,7 +236,7 @@ export class Data {
   }
 
   #diskOf(
-    { host, vm }: Guest,
+    { epoch, host, vm }: Guest,
     slot: number,
     volume: string | undefined,
     found: Stamp | undefined,
@@ -240,7 +245,16 @@ export class Data {
     if (volume === undefined) return all.find((disk) => disk.vm === vm && disk.slot === slot)
     // The disk is also matched by VM, because a guest runs at its new site before the log of that site lists the VM.
     const near = all.filter((disk) => disk.site === host.terms.site || disk.vm === vm)
-    const known = near.find((disk) => disk === found?.disk) ?? near.at(-1)
+    // A host that has missed the recovery of its site's log cannot know a volume that was made since. If it makes one of
+    // that name for another VM, that is a second volume.
+    const knowable = near.filter(
+      (disk) =>
+        disk.vm === vm ||
+        disk.site !== host.terms.site ||
+        disk.madeIn <= epoch[2] ||
+        disk.epoch[2] <= epoch[2],
+    )
+    const known = near.find((disk) => disk === found?.disk) ?? knowable.at(-1)
     // A volume may come back under another name when its own name is taken. Its data then counts as found.
     if (known !== undefined || found === undefined) return known
     const { disk } = found
