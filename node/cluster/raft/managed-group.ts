@@ -66,7 +66,7 @@ export type Dependencies = {
    * members.
    */
   knownOutside(group: string): number
-  /** On the leader, returns the feature level in a peer's last answer to the survey of voters. */
+  /** Returns the feature level in a peer's last answer to the survey of voters. Only the leader knows it. */
   surveyedLevel?(group: string, peer: PeerId): number | undefined
   /** On the leader, returns whether heartbeats may slow down while the group is idle. */
   mayRest?(group: string): boolean

@@ -186,7 +186,7 @@ export const BACKUP_QUESTIONS = {
       drill: z.string().max(2_000),
       isPending: z.boolean().optional(),
       newestMs: z.int().min(0).optional(),
-      // They come with `newestMs`, so that a host that has just started never counts a backup that they speak against.
+      // The findings come with `newestMs`, so that a restarted host never counts a backup that they speak against.
       findings: shaped(backupFindings).optional(),
     }),
     askers: 'mesh',

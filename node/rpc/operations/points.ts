@@ -253,7 +253,7 @@ export const POINT_QUESTIONS = {
       origin: shaped(origin),
       host: z.string().max(64),
       start: z.boolean(),
-      /** For a fork with placement rules by site, the VM of another site that the fork replaces. */
+      /** The VM of another site that a fork replaces, if the fork has placement rules by site. */
       replaces: vm.optional(),
       /** The VM whose machine identity the new VM shares (node/vm/twins.ts). */
       twinOf: vm.optional(),

@@ -47,7 +47,7 @@ export function checks(stage: Stage): { check(): void; end(): void; counts(): Re
       for (const host of cluster.hosts)
         if (!present.includes(host)) for (const vm of grantsOf(host)) acknowledged.loses(vm)
       // After a log's recovery, a moved VM may be lost if its old disks remain at the source but no host has a grant.
-      // Its destination became its owner in a log that the recovery replaced, and was stopped before it had the grant.
+      // The destination became the VM's owner in a log that the recovery replaced, and stopped before it had the grant.
       // The source keeps the disks.
       const granted = new Set(present.flatMap((host) => [...grantsOf(host)]))
       for (const { node, disks } of present)
