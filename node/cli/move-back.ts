@@ -6,7 +6,6 @@ import { moveSeveral } from './move-batch.ts'
 import { forecast, WHOLE_FORECAST_MS } from './move-start.ts'
 import { Rehearsal } from './rehearsal.ts'
 import type { Session } from './session.ts'
-import { commonExit } from './several.ts'
 import type { VmView } from '../rpc/views.ts'
 import { Wait } from './waits/wait.ts'
 
@@ -33,8 +32,6 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
   }
   const names: string[] = []
   const rehearsal = new Rehearsal()
-  /** The exit statuses that a dry run foresees for the moves. */
-  const foreseen: number[] = []
   let exit = 0
   for (const { hostId, id, name } of drained.vms) {
     try {
@@ -43,8 +40,11 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
         session.note(`${vm.name} stays on ${vm.site}/${vm.host}, where it was moved after the drain`)
       else {
         const params = { name: `${vm.site}/${vm.name}`, to, undrained: true }
-        if (dryRun) foreseen.push(await exitOfMove(session, params, rehearsal))
-        if (!foreseen.at(-1)) names.push(params.name)
+        const why = dryRun
+          ? await rehearsal.whyRefused(forecast(session, params, WHOLE_FORECAST_MS, rehearsal))
+          : undefined
+        if (why === undefined) names.push(params.name)
+        else session.warn([`${params.name} stays away: ${why}`])
       }
     } catch (error) {
       if (failureOf(error).code === 'NOT_FOUND') continue
@@ -59,22 +59,10 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
         ? `no VM is to be moved back to ${to}`
         : `${many(names.length, 'VM')} would be moved back to ${to}: ${names.join(' ')}`,
     )
-    return commonExit(foreseen) || exit
+    return rehearsal.exit || exit
   }
   const moves = { names, to, mode: 'auto' as const, isEager: false }
   return (await moveSeveral(session, moves, moveMs)) || exit
-}
-
-/** Returns the exit status that a move would have, and warns if the move would be refused. */
-async function exitOfMove(session: Session, params: { name: string }, rehearsal: Rehearsal): Promise<number> {
-  try {
-    await forecast(session, params, WHOLE_FORECAST_MS, rehearsal)
-    return 0
-  } catch (error) {
-    const { exit, message } = envelopeOf(error, '')
-    session.warn([`${params.name} stays away: ${message}`])
-    return exit
-  }
 }
 
 /**

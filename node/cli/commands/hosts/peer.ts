@@ -6,8 +6,7 @@ import type { Answer } from '../../../rpc/operations.ts'
 import { type Command, instead, OWN_ALONE } from '../../command.ts'
 import { confirmed, DRY_RUN } from '../../input/confirmation.ts'
 import { followMoves } from '../../move-batch.ts'
-import { envelopeOf, unless, usage } from '../../failures.ts'
-import { commonExit } from '../../several.ts'
+import { unless, usage } from '../../failures.ts'
 import { parseDuration } from '../../../base/duration.ts'
 import type { RemovalView } from '../../../rpc/views.ts'
 import { forwardsOf } from '../../../vm/forwards.ts'
@@ -271,21 +270,16 @@ async function forecastMoves(session: Session, peer: string, to: string | undefi
   }
   // A drain that chooses the destinations keeps small VMs from taking the only room for a large VM.
   const ordered = to === undefined ? here.toSorted((a, b) => b.memoryMiB - a.memoryMiB) : here
-  const exits: number[] = []
-  for (const { id, name } of ordered)
-    try {
-      // A workload of a driver program has no forecast.
-      await unless(['UNSUPPORTED'], ask(id, name))
-      exits.push(0)
-    } catch (error) {
-      const { exit, message } = envelopeOf(error, '')
-      session.note(`${name} would stay: ${message}`)
-      leaving.delete(name)
-      exits.push(exit)
-    }
+  for (const { id, name } of ordered) {
+    // A workload of a driver program has no forecast.
+    const why = await rehearsal.whyRefused(unless(['UNSUPPORTED'], ask(id, name)))
+    if (why === undefined) continue
+    session.note(`${name} would stay: ${why}`)
+    leaving.delete(name)
+  }
   const named = leaving.size === 0 ? '' : `: ${[...leaving].join(' ')}`
   session.note(`${many(leaving.size, 'VM')} would be moved to ${to ?? 'other peers of its site'}${named}`)
-  return commonExit(exits)
+  return rehearsal.exit
 }
 
 /**

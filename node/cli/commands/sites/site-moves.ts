@@ -4,13 +4,12 @@ import { many } from '../../../base/phrases.ts'
 import type { Answer } from '../../../rpc/operations.ts'
 import type { SiteMove } from '../../columns/points.ts'
 import { type Command, type OptionRow, OWN } from '../../command.ts'
-import { envelopeOf, INTERRUPTED, PARTIAL, usage } from '../../failures.ts'
+import { INTERRUPTED, PARTIAL, usage } from '../../failures.ts'
 import { bwlimitFlag, bwlimitOf } from '../../input/bwlimit.ts'
 import { agreed, asksOperator, DRY_RUN, YES_AT_TERMINAL } from '../../input/confirmation.ts'
 import { followMoves } from '../../move-batch.ts'
 import { forecast } from '../../move-start.ts'
 import { Rehearsal } from '../../rehearsal.ts'
-import { commonExit } from '../../several.ts'
 import type { Session } from '../../session.ts'
 import { Wait } from '../../waits/wait.ts'
 import { DETACH, JOB_TIMEOUT, showStarted, START_MS } from '../job.ts'
@@ -153,23 +152,19 @@ async function rehearse(
 ): Promise<number> {
   const { isEager: _, names: along, ...terms } = moves ?? {}
   const rows: SiteMove[] = []
-  const exits: number[] = []
   const rehearsal = new Rehearsal()
+  const addRow = async (vm: SiteMoves['vms'][number]): Promise<void> => {
+    const made = await forecast(session, { ...terms, name: vm.id, along }, FORECAST_MS, rehearsal)
+    if (made?.whyCold) session.warn([`${vm.name} would be powered off for its move: ${made.whyCold}`])
+    rows.push({ ...vm, to: made?.host ?? '', wireBytes: made?.wireBytes ?? null, why: '' })
+  }
   for (const vm of vms) {
-    try {
-      const made = await forecast(session, { ...terms, name: vm.id, along }, FORECAST_MS, rehearsal)
-      if (made?.whyCold) session.warn([`${vm.name} would be powered off for its move: ${made.whyCold}`])
-      rows.push({ ...vm, to: made?.host ?? '', wireBytes: made?.wireBytes ?? null, why: '' })
-      exits.push(0)
-    } catch (error) {
-      const { exit, message } = envelopeOf(error, '')
-      rows.push({ ...vm, to: '', wireBytes: null, why: message })
-      exits.push(exit)
-    }
+    const why = await rehearsal.whyRefused(addRow(vm))
+    if (why !== undefined) rows.push({ ...vm, to: '', wireBytes: null, why })
   }
   await session.showItem('site-move', rows)
   const count = rows.filter(({ why }) => why === '').length
   if (clears.length > 0) session.note(`${site} could hold replicas of ${listed(clears)} again`)
   session.note(`${many(count, 'VM')} would be moved ${where}`)
-  return commonExit(exits)
+  return rehearsal.exit
 }
