@@ -167,8 +167,8 @@ export class Guard {
     if (group.name === MESH_GROUP) return true
     const site = this.#deps().siteOf(group.name)
     const { copies = [] } = group.state as SiteState
-    const isKeeper = copies.includes(from) || isWitnessOf(group, from)
-    if (group.isMember(from) || (isKeeper && isTrusted(this.#deps().mesh.state, from))) return true
+    const isHolder = copies.includes(from) || isWitnessOf(group, from)
+    if (group.isMember(from) || (isHolder && isTrusted(this.#deps().mesh.state, from))) return true
     return site !== undefined && this.#siteOf(from, site, group) === site
   }
 

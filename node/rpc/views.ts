@@ -515,7 +515,7 @@ export const copiesView = z.object({
   copying: z
     .boolean()
     .optional()
-    .describe("whether the keepers are changing; absent unless the mesh's leader answers"),
+    .describe("whether the holders are changing; absent unless the mesh's leader answers"),
 })
 
 /** The disks that a peer keeps of a VM that has moved away. */

@@ -16,14 +16,14 @@ export const pinnedFields = {
   atMs: integer(0, 2 ** 48),
 }
 
-export const keeperFields = {
+export const holderFields = {
   /** The hosts that have fetched the whole image, and that protect it from deletion. */
   keepers: list(peerId, COPIES_MAX),
-  /** The keepers that have since found chunks of the image damaged or missing. */
+  /** The holders that have since found chunks of the image damaged or missing. */
   damaged: list(peerId, COPIES_MAX),
 }
 
-const meshPin = record({ ...pinnedFields, ...keeperFields })
+const meshPin = record({ ...pinnedFields, ...holderFields })
 export type MeshPin = Of<typeof meshPin>
 /** The mesh's pins, by the id of the image. */
 export const meshPins = dictionary(meshPin, MESH_PINS_MAX)

@@ -94,7 +94,7 @@ export class Connections {
   readonly #dialled = new WeakSet<Connection>()
   readonly #kept: KeptPeers
   readonly #lookups = new LookupTurns()
-  readonly #keeper: Timer
+  readonly #keepTimer: Timer
   readonly #closing = new AbortController()
 
   constructor(libp2p: Libp2p, { gate, dialler, lookUp, log }: Options) {
@@ -105,12 +105,12 @@ export class Connections {
     this.#log = log
     this.#kept = new KeptPeers(libp2p.peerId.toString(), gate)
     libp2p.addEventListener('connection:close', ({ detail }) => this.#ended(detail))
-    this.#keeper = everyOnBeat(KEEP_MS, () => this.#keep())
+    this.#keepTimer = everyOnBeat(KEEP_MS, () => this.#keep())
   }
 
   close(): void {
     this.#closing.abort(new Error('closed'))
-    this.#keeper.cancel()
+    this.#keepTimer.cancel()
   }
 
   /**

@@ -9,7 +9,7 @@ import { Mesh } from '../node/mesh.ts'
 const SITES = ['aa', 'bb', 'cc', 'dd'].map((name) => ({ name, peers: 1 }))
 const GROUP = 'site/aa'
 
-const keepers = (mesh: Mesh): string[] => {
+const holders = (mesh: Mesh): string[] => {
   const ids = mesh.context('aa-1').agreement.site.state.copies ?? []
   return mesh.cluster.hosts.filter(({ terms }) => ids.includes(terms.id)).map(({ terms }) => terms.name)
 }
@@ -18,8 +18,8 @@ const indexOn = (mesh: Mesh, host: string): number => mesh.context(host).copies.
 /** A site with one host, whose log two other sites keep. */
 function kept(): { mesh: Mesh; first: string; second: string } {
   const mesh = new Mesh(SITES)
-  mesh.until('two others keep a copy', () => keepers(mesh).length === 2, 120_000)
-  const [first = '', second = ''] = keepers(mesh)
+  mesh.until('two others keep a copy', () => holders(mesh).length === 2, 120_000)
+  const [first = '', second = ''] = holders(mesh)
   mesh.until('both have it', () => indexOn(mesh, first) > 0 && indexOn(mesh, second) > 0)
   return { mesh, first, second }
 }
@@ -75,7 +75,7 @@ test('a copy is behind until it has fetched the log', (t) => {
     mesh
       .value<HealthView[]>('aa-1', 'raft.health', { group: GROUP, askCopies: true })
       .filter(({ kind }) => kind === 'copy')
-  mesh.until('another is chosen', () => keepers(mesh).length > 0, 120_000)
+  mesh.until('another is chosen', () => holders(mesh).length > 0, 120_000)
   t.like(copies()[0], { verdict: 'behind', match: 0 })
   mesh.run(60_000)
   const well = { verdict: 'well', match: mesh.context('aa-1').agreement.site.appliedIndex }
@@ -99,7 +99,7 @@ test('a removed peer that keeps a copy is replaced, and a copy that the log no l
   const { mesh, first } = kept()
   const drained = mesh.answer('bb-1', 'peer.drain', { name: first, undo: false, dryRun: false })
   t.like(drained, { ok: true })
-  mesh.until('another keeps it', () => keepers(mesh).length === 2 && !keepers(mesh).includes(first), 60_000)
+  mesh.until('another keeps it', () => holders(mesh).length === 2 && !holders(mesh).includes(first), 60_000)
   mesh.until('its copy is gone', () => mesh.context(first).copies.get(GROUP) === undefined, 60_000)
   t.is(mesh.host(first).store.recovered(`raft/member/${GROUP}`).length, 0)
 })
@@ -108,7 +108,7 @@ test('a peer that was replaced while it was off deletes its copy when it returns
   const { mesh, first, second } = kept()
   mesh.host(first).kill()
   t.like(mesh.answer(second, 'peer.drain', { name: first, undo: false, dryRun: false }), { ok: true })
-  mesh.until('another keeps it', () => keepers(mesh).length === 2 && !keepers(mesh).includes(first), 60_000)
+  mesh.until('another keeps it', () => holders(mesh).length === 2 && !holders(mesh).includes(first), 60_000)
   mesh.host(first).start()
   mesh.until('it has it from its own disk', () => indexOn(mesh, first) > 0)
   mesh.until('its copy is gone', () => mesh.context(first).copies.get(GROUP) === undefined, 60_000)

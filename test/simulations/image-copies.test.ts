@@ -1,4 +1,4 @@
-/** `image pin --copies` and the keepers of fleets in simulated meshes, by the commands that an operator types. */
+/** `image pin --copies` and the holders of fleets in simulated meshes, by the commands that an operator types. */
 import test from 'ava'
 import { VERSION } from '../../node/base/version.ts'
 import { runCli } from '../../node/cli/program.ts'
@@ -11,7 +11,7 @@ import { publish } from '../node/features/fleets/publish.ts'
 import { Mesh } from '../node/mesh.ts'
 import { longSerial } from '../tier.ts'
 
-class Keepers extends Mesh {
+class Holders extends Mesh {
   readonly image = this.context('aa-1').agreement.site.state.images['base']?.image ?? ''
 
   constructor(...sites: NonNullable<ConstructorParameters<typeof Mesh>[0]>) {
@@ -44,7 +44,7 @@ class Keepers extends Mesh {
   }
 
   /** Returns the hosts that protect the image from deletion, and that have chunks. */
-  keepers(kind = 'pin'): string {
+  holders(kind = 'pin'): string {
     return this.cluster.hosts
       .filter(({ chunks, node }) => {
         const owners = node?.context.retention.references().get(this.image) ?? []
@@ -70,36 +70,36 @@ class Keepers extends Mesh {
 const site = (name: string, peers = 1, more = {}) => ({ name, peers, ...more })
 
 test.serial('copies spread over sites, survive pruning, and follow the number until the unpin', async (t) => {
-  const mesh = new Keepers(site('aa', 3, { witnesses: 1 }), site('bb', 1, { metered: true }), site('cc'))
+  const mesh = new Holders(site('aa', 3, { witnesses: 1 }), site('bb', 1, { metered: true }), site('cc'))
   t.regex(await mesh.type('image pin base --copies 0'), /^2 .*1 or more/)
   t.regex(await mesh.type('image pin base --copies 5'), /^2 .*only 4 hosts may hold base/)
   t.regex(await mesh.type('image pin base --copies 2 --peer bb-1'), /^2 .*--peer/)
   t.regex(await mesh.type('image pin none --copies 2'), /^8 /)
   t.regex(await mesh.type('image pin base --copies 2 --dry-run'), /^0 .*aa-1, ?cc-1/s)
-  t.is(mesh.keepers(), '')
+  t.is(mesh.holders(), '')
 
   t.regex(await mesh.type('image pin base --copies 2'), /^0 .*keepers: +aa-1,cc-1\n/s)
   t.regex(await mesh.type('image pin aa/base --copies 4', 'cc-1'), /^0 .*keepers: +aa-1,aa-2,bb-1,cc-1\n/s)
   mesh.run(120_000)
-  t.is(mesh.keepers(), 'aa-1 aa-2 bb-1 cc-1')
+  t.is(mesh.holders(), 'aa-1 aa-2 bb-1 cc-1')
   t.regex(await mesh.type('image pin base --copies 3'), /^0 .*keepers: +aa-.,bb-1,cc-1\n/s)
   t.regex(await mesh.type('image show base'), /aa-., ?bb-1, ?cc-1/)
   t.regex(await mesh.type('image list'), /aa-., ?bb-1, ?cc-1/)
 
   t.regex(await mesh.type('image rm base --yes'), /^0 /)
   for (const { terms } of mesh.cluster.hosts) await mesh.type('image prune --force --yes', terms.name)
-  t.regex(mesh.keepers(), /^aa-. bb-1 cc-1$/)
+  t.regex(mesh.holders(), /^aa-. bb-1 cc-1$/)
   t.regex(await mesh.type('image copies', 'bb-1'), /^0 .*base .* aa +3 /s)
 
   t.regex(await mesh.type('image unpin base', 'cc-1'), /^0 .*pinned: +no/s)
   mesh.run(5_000)
-  t.is(mesh.keepers(), '')
+  t.is(mesh.holders(), '')
   await mesh.type('image prune --yes', 'cc-1')
   t.false(mesh.host('cc-1').manifests.has(mesh.image))
 })
 
 test.serial('a site keeps its last copy of a named image, although another site has one', async (t) => {
-  const mesh = new Keepers(site('aa'), site('bb'))
+  const mesh = new Holders(site('aa'), site('bb'))
   t.regex(await mesh.type('image pin base --copies 2'), /^0 /)
   t.regex(await mesh.type('image unpin base'), /^0 /)
   mesh.run(120_000)
@@ -114,7 +114,7 @@ test.serial('a site keeps its last copy of a named image, although another site 
 test.serial(
   'a pinned image is used by its name after its only host is lost, and after its site is removed',
   async (t) => {
-    const mesh = new Keepers(site('aa', 3), site('bb'), site('cc'), site('dd'))
+    const mesh = new Holders(site('aa', 3), site('bb'), site('cc'), site('dd'))
     mesh.ask('bb-1', 'image.import', { name: 'own', path: 'next.raw', format: 'raw' })
     mesh.run(5_000)
     t.regex(await mesh.type('image pin own --copies 2', 'bb-1'), /^0 /)
@@ -134,8 +134,8 @@ test.serial(
   },
 )
 
-longSerial('a silent keeper is replaced only once it is lost, and the surplus is released', async (t) => {
-  const mesh = new Keepers(site('aa', 2), site('bb'))
+longSerial('a silent holder is replaced only once it is lost, and the surplus is released', async (t) => {
+  const mesh = new Holders(site('aa', 2), site('bb'))
   t.regex(await mesh.type('image pin base --copies 2'), /^0 .*keepers: +aa-1,bb-1\n/s)
   const { rpc } = mesh.context('aa-1')
   const sent: string[] = []
@@ -144,21 +144,21 @@ longSerial('a silent keeper is replaced only once it is lost, and the surplus is
   mesh.cluster.network.cutSite('bb')
   mesh.run(LOST_MS - 300_000)
   t.false(sent.some((method) => method.startsWith('image.')))
-  t.is(mesh.keepers(), 'aa-1 bb-1')
+  t.is(mesh.holders(), 'aa-1 bb-1')
   t.is(mesh.problem(), '')
   mesh.run(480_000)
-  t.is(mesh.keepers(), 'aa-1 aa-2 bb-1')
+  t.is(mesh.holders(), 'aa-1 aa-2 bb-1')
   mesh.cluster.network.heal('bb')
   mesh.run(300_000)
-  t.regex(mesh.keepers(), /^aa-. bb-1$/)
+  t.regex(mesh.holders(), /^aa-. bb-1$/)
 })
 
 test.serial(
-  'a removed keeper is replaced, and status names the image while no host can take it',
+  'a removed holder is replaced, and status names the image while no host can take it',
   async (t) => {
-    const mesh = new Keepers(site('aa', 3), site('bb'))
+    const mesh = new Holders(site('aa', 3), site('bb'))
     t.regex(await mesh.type('image pin base --copies 3'), /^0 /)
-    const spare = mesh.keepers().includes('aa-2') ? 'aa-3' : 'aa-2'
+    const spare = mesh.holders().includes('aa-2') ? 'aa-3' : 'aa-2'
     mesh.host(spare).chunks.full = true
     mesh.remove('bb-1')
     mesh.run(30_000)
@@ -166,13 +166,13 @@ test.serial(
     t.regex(await mesh.type('image pin base --copies 3'), new RegExp(`^7 .*warning: ${spare} .*disk`, 's'))
     mesh.host(spare).chunks.full = false
     mesh.run(300_000)
-    t.is(mesh.keepers(), 'aa-1 aa-2 aa-3')
+    t.is(mesh.holders(), 'aa-1 aa-2 aa-3')
     t.is(mesh.problem(), '')
   },
 )
 
 test.serial('a limited site gets a copy only while it has a grant', async (t) => {
-  const mesh = new Keepers(site('aa', 2), site('bb'))
+  const mesh = new Holders(site('aa', 2), site('bb'))
   must(mesh.typed('aa-1', 'site.limit', { name: 'bb' }))
   t.regex(await mesh.type('image pin base --copies 3'), /^2 .*only 2 hosts/)
   t.regex(await mesh.type('image pin base --copies 2'), /^0 .*keepers: +aa-1,aa-2\n/s)
@@ -183,11 +183,11 @@ test.serial('a limited site gets a copy only while it has a grant', async (t) =>
     mesh.typed('aa-1', 'site.grant', { name: 'bb', grant: { kind: 'role', site: 'aa', role: 'operator' } }),
   )
   mesh.run(30_000)
-  t.regex(mesh.keepers(), /^aa-. bb-1$/)
+  t.regex(mesh.holders(), /^aa-. bb-1$/)
 })
 
 test.serial('a damaged copy does not count until it is repaired', async (t) => {
-  const mesh = new Keepers(site('aa'), site('bb'))
+  const mesh = new Holders(site('aa'), site('bb'))
   t.regex(await mesh.type('image pin base --copies 2'), /^0 /)
   const { chunks } = mesh.host('bb-1')
   const [id = ''] = chunks.held().keys()
@@ -203,10 +203,10 @@ test.serial('a damaged copy does not count until it is repaired', async (t) => {
 })
 
 longSerial('a damaged copy displaces no copy of a host that is cut off', async (t) => {
-  const mesh = new Keepers(...['aa', 'bb', 'cc', 'dd', 'ee'].map((name) => site(name)))
+  const mesh = new Holders(...['aa', 'bb', 'cc', 'dd', 'ee'].map((name) => site(name)))
   t.regex(await mesh.type('image pin base --copies 3'), /^0 .*keepers: +aa-1,bb-1,cc-1\n/s)
   mesh.run(120_000)
-  const keepers = () => mesh.context('aa-1').agreement.mesh.state.pins?.[mesh.image]?.keepers ?? []
+  const holders = () => mesh.context('aa-1').agreement.mesh.state.pins?.[mesh.image]?.keepers ?? []
   for (const name of ['bb', 'cc']) mesh.cluster.network.cutSite(name)
   const { chunks } = mesh.host('aa-1')
   chunks.damage([...chunks.held().keys()][0] ?? '')
@@ -214,11 +214,11 @@ longSerial('a damaged copy displaces no copy of a host that is cut off', async (
   // The command would wait for the repair, so only its request is sent.
   must(mesh.typed('aa-1', 'image.copies.set', { name: 'base', copies: 1 }))
   mesh.run(120_000)
-  t.is(keepers().length, 3)
+  t.is(holders().length, 3)
 })
 
-test.serial('no copy is released before the keeper that stays has looked at its own', async (t) => {
-  const mesh = new Keepers(site('aa'), site('bb'))
+test.serial('no copy is released before the holder that stays has looked at its own', async (t) => {
+  const mesh = new Holders(site('aa'), site('bb'))
   t.regex(await mesh.type('image pin base --copies 2'), /^0 /)
   mesh.run(120_000)
   const { chunks } = mesh.host('aa-1')
@@ -226,13 +226,13 @@ test.serial('no copy is released before the keeper that stays has looked at its 
   chunks.damage(id)
   chunks.read(id, () => {})
   t.regex(await mesh.type('image pin base --copies 1'), /^0 /)
-  const keepers = () => mesh.context('aa-1').agreement.mesh.state.pins?.[mesh.image]?.keepers ?? []
-  mesh.until('a copy is released', () => keepers().length === 1)
-  t.true(mesh.cluster.hosts.some((host) => host.terms.id === keepers()[0] && host.chunks.held().has(id)))
+  const holders = () => mesh.context('aa-1').agreement.mesh.state.pins?.[mesh.image]?.keepers ?? []
+  mesh.until('a copy is released', () => holders().length === 1)
+  t.true(mesh.cluster.hosts.some((host) => host.terms.id === holders()[0] && host.chunks.held().has(id)))
 })
 
 test.serial('a host that has pruned the image from an undone drain does not confirm it', async (t) => {
-  const mesh = new Keepers(site('aa', 2))
+  const mesh = new Holders(site('aa', 2))
   const heir = mesh.host('aa-2')
   const offer = { from: mesh.host('aa-1').terms.id, what: { image: mesh.image, bytes: 64 * 4_096 } }
   const drain = (undo: boolean): void => {
@@ -255,8 +255,8 @@ test.serial('a host that has pruned the image from an undone drain does not conf
   t.deepEqual(mesh.value('aa-2', 'image.vouch', { images: [mesh.image] }), { held: [true] })
 })
 
-test.serial('a sleeping keeper counts, and a sleeping host is not chosen', async (t) => {
-  const mesh = new Keepers(site('aa'), site('bb', 2))
+test.serial('a sleeping holder counts, and a sleeping host is not chosen', async (t) => {
+  const mesh = new Holders(site('aa'), site('bb', 2))
   t.regex(await mesh.type('image pin base --copies 3'), /^0 /)
   t.regex(await mesh.type('peer sleep bb-2', 'bb-1'), /^0 /)
   mesh.run(60_000)
@@ -265,12 +265,12 @@ test.serial('a sleeping keeper counts, and a sleeping host is not chosen', async
   t.regex(await mesh.type('image pin base --copies 3'), /^7 .*bb-2 is asleep/s)
 })
 
-test.serial('a fleet replaces a keeper that was removed', (t) => {
-  const mesh = new Keepers(site('aa', 3), site('bb', 1), site('cc', 1))
+test.serial('a fleet replaces a holder that was removed', (t) => {
+  const mesh = new Holders(site('aa', 3), site('bb', 1), site('cc', 1))
   publish(mesh, { sites: {}, template: { vm: { disks: [{ image: 'base' }] } } })
   mesh.run(5_000)
-  t.is(mesh.keepers('fleet'), 'aa-1 bb-1 cc-1')
+  t.is(mesh.holders('fleet'), 'aa-1 bb-1 cc-1')
   mesh.remove('cc-1')
   mesh.run(30_000)
-  t.regex(mesh.keepers('fleet'), /^aa-1 aa-. bb-1$/)
+  t.regex(mesh.holders('fleet'), /^aa-1 aa-. bb-1$/)
 })

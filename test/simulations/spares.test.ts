@@ -57,10 +57,10 @@ test.serial("a spare gets the name, the VM, the address and the secrets of a sho
     t.regex(await shops.type('events'), /a spare replaces shop\/shop-1, by force/)
     t.regex(await shops.type('status'), /disks stay in the host[^]*godwit vm points shop\/till/)
     await shops.until('the fleet has it', async () => /shop .*current/.test(await shops.type('fleet sites')))
-    const keepers = (): string[] =>
+    const holders = (): string[] =>
       shops.cluster.host('office-1').node?.context.agreement.mesh.state.fleets?.['till']?.revisions[0]
         ?.keepers ?? []
-    await shops.until('it has other keepers', () => !keepers().includes(old.terms.id))
+    await shops.until('it has other holders', () => !holders().includes(old.terms.id))
 
     // The old box was only cut off. It also starts nothing at a boot without a network.
     t.is(old.hypervisor.runningGuests().length, 1)

@@ -13,7 +13,7 @@ const readable = (mesh: Mesh): string[] =>
   mesh.cluster.hosts
     .filter((host) => [...host.backup().values()].some((value) => Buffer.from(value).includes('hunter2')))
     .map(({ terms }) => terms.name)
-const keepers = (mesh: Mesh): string[] =>
+const holders = (mesh: Mesh): string[] =>
   mesh.cluster.hosts.filter(({ userData }) => userData.size > 0).map(({ terms }) => terms.name)
 const startedWith = (mesh: Mesh, vm: string): (string | undefined)[] =>
   mesh.whereRuns(vm).map((on) => {
@@ -31,7 +31,7 @@ test('user data moves with its VM, and is deleted with it', (t) => {
     mesh.run(5_000)
     t.deepEqual(mesh.whereRuns(id), [to])
     t.deepEqual(startedWith(mesh, id), [SECRET])
-    t.deepEqual(keepers(mesh), [to])
+    t.deepEqual(holders(mesh), [to])
     t.deepEqual(readable(mesh), [])
   }
   t.like(mesh.answer('aa-2', 'vm.show', { name: 'web' }), {
@@ -43,7 +43,7 @@ test('user data moves with its VM, and is deleted with it', (t) => {
     failure: { code: 'FORBIDDEN' },
   })
   mesh.value('aa-1', 'vm.delete', { name: 'web' })
-  mesh.until('nobody keeps it', () => keepers(mesh).length === 0)
+  mesh.until('nobody keeps it', () => holders(mesh).length === 0)
 })
 
 test("user data that an older version wrote into the logs moves to the host, and leaves the logs' states", (t) => {

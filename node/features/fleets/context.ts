@@ -2,7 +2,7 @@
  * Defines the parts of the peer that the fleets feature can use. The feature may import only the features that are
  * named here.
  *
- * Other features may import: keepers.ts, revisions.ts, rules/signed.ts, views.ts.
+ * Other features may import: revision-copies.ts, revisions.ts, rules/signed.ts, views.ts.
  */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfImages } from '../images/context.ts'

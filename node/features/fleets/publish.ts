@@ -16,11 +16,11 @@ import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { checkConverted } from '../images/converted.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
-import { chooseKeepers } from '../images/keepers.ts'
+import { chooseHolders } from '../images/holder-choice.ts'
 import { holdersOf } from '../images/pull.ts'
 import { searchImage } from '../images/search.ts'
 import { storeBytes } from '../points/host/attachments.ts'
-import { keepAt, keptRevision, PROGRESS_MS } from './keepers.ts'
+import { keepAt, keptRevision, PROGRESS_MS } from './revision-copies.ts'
 import { revisionsOf } from './revisions.ts'
 import type { Revision } from './rules/revision.ts'
 import type { Context, Handlers } from './context.ts'
@@ -117,7 +117,7 @@ function* publish(
   const self = config.identity.peer
   const images = Object.values(revision.images)
   const kept = keptRevision(context, { file, keepers: [self] }, () => revision)
-  const others = chooseKeepers(context, kept, without)
+  const others = chooseHolders(context, kept, without)
     .filter((peer) => peer !== self)
     .slice(0, Math.min(REVISION_HOLDERS - 1, HOLDERS_TRIED_MAX - without.length))
   const holders = [self, ...others]

@@ -10,7 +10,7 @@ import { ask } from '../../toolkit/ask.ts'
 import { changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { viewCopies } from '../images/copy-views.ts'
-import { chooseKeepers, keptPin, possibleKeepers, soundKeepers, whyUnable } from '../images/keepers.ts'
+import { chooseHolders, keptPin, possibleHolders, soundHolders, whyUnable } from '../images/holder-choice.ts'
 import { searchImage } from '../images/search.ts'
 import { needsRepair, recentRefusals, subjectOfPin } from './repair.ts'
 import type { Context, Handlers } from './context.ts'
@@ -23,7 +23,7 @@ export const COPY_COMMANDS = {
     const { agreement, config, ports } = context
     const found = yield* findPinned(context, name)
     const terms = { ...found, copies, atMs: Math.round(ports.clock.wallMs()) }
-    const hosts = possibleKeepers(context, keptPin(context, { ...terms, keepers: [], damaged: [] }))
+    const hosts = possibleHolders(context, keptPin(context, { ...terms, keepers: [], damaged: [] }))
     if (copies > hosts.length)
       refuse({
         code: 'USAGE',
@@ -32,12 +32,12 @@ export const COPY_COMMANDS = {
       })
     // A complete copy on this host is the first one, so that it is protected while the others are made.
     const self = config.identity.peer
-    const isKeeper = hosts.includes(self) && (yield* context.retention.remoteCopies.holdsAll([found.image]))
-    const keepers = isKeeper ? [self] : []
+    const isHolder = hosts.includes(self) && (yield* context.retention.remoteCopies.holdsAll([found.image]))
+    const keepers = isHolder ? [self] : []
     yield* changeMesh(context, { kind: 'image-pin', ...terms, keepers }, dryRun)
     if (!dryRun) yield* tryToCatchUp(context, 'mesh')
     const pin = { keepers, damaged: [], ...agreement.mesh.state.pins?.[found.image], ...terms }
-    const shown = dryRun ? chooseKeepers(context, keptPin(context, pin)) : pin.keepers
+    const shown = dryRun ? chooseHolders(context, keptPin(context, pin)) : pin.keepers
     return viewCopies(context, { ...pin, keepers: shown })
   },
 
@@ -83,8 +83,8 @@ function viewRepair(context: Context, pin: MeshPin): CopiesView {
   const view = viewCopies(context, pin)
   const subject = subjectOfPin(context, pin)
   const refusals = recentRefusals(context, subject)
-  const sound = soundKeepers(context, subject)
-  const others = sound.length < pin.copies ? possibleKeepers(context, subject) : [...refusals.keys()]
+  const sound = soundHolders(context, subject)
+  const others = sound.length < pin.copies ? possibleHolders(context, subject) : [...refusals.keys()]
   const reasons = others.flatMap((host) => {
     const why = refusals.has(host) ? `has failed: ${refusals.get(host)}` : whyUnable(context, host)
     return why === undefined || sound.includes(host) ? [] : `${uniqueNameOf(context, host)} ${why}`

@@ -1,5 +1,5 @@
 /**
- * The part of a keeper of pinned images: it fetches a copy when the mesh's leader asks, and reports a copy that is no
+ * The part of a holder of pinned images: it fetches a copy when the mesh's leader asks, and reports a copy that is no
  * longer complete. The leader then asks again, which repairs the copy.
  */
 import type { ImageId } from '../../../protocols/ids.ts'
@@ -14,16 +14,16 @@ import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { isClosed } from '../../toolkit/relations.ts'
-import { PROGRESS_MS } from '../fleets/keepers.ts'
+import { PROGRESS_MS } from '../fleets/revision-copies.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The time after the leader's last request at which a download is given up, and no longer protects its image. */
 const LEASE_MS = 60_000
-/** The interval at which a keeper counts the chunks of a copy in which no read has found damage. */
+/** The interval at which a holder counts the chunks of a copy in which no read has found damage. */
 const CHECK_MS = 3_600_000
 
 const stateAt = memory(({ bugs, ports }: Context) => ({
-  /** A download protects its image also after its end, until the mesh's log names this host as a keeper. */
+  /** A download protects its image also after its end, until the mesh's log names this host as a holder. */
   downloads: new FollowedWork<true>(ports.clock, bugs.runner('the copy of a pinned image'), {
     waitMs: PROGRESS_MS,
     freshMs: Infinity,
@@ -41,7 +41,7 @@ export const OWN_COPIES = {
     const hasEnded = yield* downloads.follow(image, image, (signal) => download(context, pin, signal))
     if (!hasEnded) return { isKept: false, doneBytes: doneBytes.get(image) ?? 0 }
     const isKept = yield* context.retention.remoteCopies.holdsAll([image])
-    // The next request repairs a copy that has lost chunks. The pin protects the copy of a recorded keeper, which is
+    // The next request repairs a copy that has lost chunks. The pin protects the copy of a recorded holder, which is
     // asked only to confirm or repair it.
     if (!isKept || pin.keepers.includes(context.config.identity.peer)) downloads.forget(image)
     return { isKept, doneBytes: pin.bytes }

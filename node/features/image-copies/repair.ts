@@ -1,11 +1,11 @@
 /**
- * The loop by which the mesh's leader gives each pin and each fleet the keepers that ../images/keepers.ts chooses.
+ * The loop by which the mesh's leader gives each pin and each fleet the holders that ../images/holder-choice.ts chooses.
  *
- *   choose ─▶ ask the new hosts, until each has a complete copy ─▶ record the keepers, which releases surplus copies
+ *   choose ─▶ ask the new hosts, until each has a complete copy ─▶ record the holders, which releases surplus copies
  *                └─ a host fails ─▶ choose without it, for a time that doubles with each failure
  *
- * Before a copy is released, the keepers that stay and that answer look at their stores.
- * The loop sends nothing while the recorded keepers are the chosen ones.
+ * Before a copy is released, the holders that stay and that answer look at their stores.
+ * The loop sends nothing while the recorded holders are the chosen ones.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { HOLDERS_TRIED_MAX } from '../../../protocols/limits.ts'
@@ -17,17 +17,17 @@ import { ask } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { proposeMesh } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
-import { askToKeep, keepAt, type Keeping, keptRevisions, KEEP_MS } from '../fleets/keepers.ts'
+import { askToKeep, keepAt, type Keeping, keptRevisions, KEEP_MS } from '../fleets/revision-copies.ts'
 import { revisionsOf } from '../fleets/revisions.ts'
 import {
-  chooseKeepers,
+  chooseHolders,
   type Kept,
   keptPin,
-  nextKeepers,
-  soundKeepers,
+  nextHolders,
+  soundHolders,
   whyUnable,
-  withPresentKeepers,
-} from '../images/keepers.ts'
+  withPresentHolders,
+} from '../images/holder-choice.ts'
 import type { Context } from './context.ts'
 
 /** A pin or a fleet's revision, with the two steps in which they differ. */
@@ -46,8 +46,8 @@ const PAUSE_MS_MAX = 3_600_000
 /** The latest failure of each host, by the key of the subject. */
 const refusalsAt = memory<Map<string, Map<PeerId, Refusal>>, Context>(() => new Map())
 
-export const KEEPERS: Loop<Context> = {
-  name: 'image-keepers',
+export const HOLDERS: Loop<Context> = {
+  name: 'image-holders',
   on: 'mesh-leader',
   due(context) {
     const subjects = subjectsOf(context)
@@ -62,14 +62,14 @@ export const KEEPERS: Loop<Context> = {
     const before = current()
     const fetched = before === undefined ? [] : yield* fetchCopies(context, before)
     const { confirmed, refusals } = yield* checkStaying(context, current(), fetched)
-    // The keepers or the number of copies may have changed while the hosts were asked.
+    // The holders or the number of copies may have changed while the hosts were asked.
     const subject = current()
     if (subject === undefined) return
-    const chosen = nextKeepers(context, subject, fetched)
+    const chosen = nextHolders(context, subject, fetched)
     const mayRelease = chosen.every(
       (host) => confirmed.includes(host) || whyUnable(context, host) !== undefined,
     )
-    const keepers = mayRelease ? chosen : withPresentKeepers(context, subject, chosen)
+    const keepers = mayRelease ? chosen : withPresentHolders(context, subject, chosen)
     const damaged = subject.damaged.filter((host) => keepers.includes(host) && !fetched.includes(host))
     if (!isSameSet(keepers, subject.keepers) || !isSameSet(damaged, subject.damaged))
       yield* proposeMesh(context, subject.record(keepers, damaged))
@@ -81,7 +81,7 @@ export const KEEPERS: Loop<Context> = {
 }
 
 export const needsRepair = (context: Context, subject: Subject): boolean =>
-  hostsToAsk(context, subject).length > 0 || !isSameSet(nextKeepers(context, subject, []), subject.keepers)
+  hostsToAsk(context, subject).length > 0 || !isSameSet(nextHolders(context, subject, []), subject.keepers)
 
 /** Returns the hosts that have lately failed to fetch a copy, each with its reason. */
 export function recentRefusals(context: Context, { key }: Subject): Map<PeerId, string> {
@@ -119,8 +119,8 @@ function hostsToAsk(context: Context, subject: Subject): PeerId[] {
   const refused = [...recentRefusals(context, subject).keys()]
   // So many failures mean that no source has the data, and the other hosts of a large mesh would fail as well.
   if (refused.length >= HOLDERS_TRIED_MAX) return []
-  const sound = soundKeepers(context, subject)
-  return chooseKeepers(context, subject, refused).filter((host) => !sound.includes(host))
+  const sound = soundHolders(context, subject)
+  return chooseHolders(context, subject, refused).filter((host) => !sound.includes(host))
 }
 
 /** Asks the chosen hosts once, notes their failures, and returns the hosts whose copies are complete. */
@@ -139,7 +139,7 @@ function* fetchCopies(context: Context, subject: Subject): Routine<PeerId[]> {
 }
 
 /**
- * Asks the keepers that would stay to confirm their copies, if another keeper would be released. A keeper finds damage
+ * Asks the holders that would stay to confirm their copies, if another holder would be released. A holder finds damage
  * by itself only once an hour. It repairs its copy before it confirms it.
  */
 function* checkStaying(
@@ -148,7 +148,7 @@ function* checkStaying(
   fetched: readonly PeerId[],
 ): Routine<{ confirmed: readonly PeerId[]; refusals: Keeping['refusals'] }> {
   const { peers } = context.agreement.mesh.state
-  const staying = subject === undefined ? [] : nextKeepers(context, subject, fetched)
+  const staying = subject === undefined ? [] : nextHolders(context, subject, fetched)
   const releases = subject?.keepers.some((host) => host in peers && !staying.includes(host))
   if (subject === undefined || !releases) return { confirmed: fetched, refusals: [] }
   const asked = staying.filter((host) => !fetched.includes(host) && whyUnable(context, host) === undefined)

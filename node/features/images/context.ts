@@ -1,7 +1,7 @@
 /**
  * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
  *
- * Other features may import: converted.ts, copy-views.ts, export-image.ts, keepers.ts, pull-plan.ts, pull.ts,
+ * Other features may import: converted.ts, copy-views.ts, export-image.ts, holder-choice.ts, pull-plan.ts, pull.ts,
  * search.ts, store/downloads.ts, store/incomplete-images.ts, store/quota.ts, store/references.ts, store/retention.ts,
  * store/stored-chunks.ts, store/versions.ts.
  */

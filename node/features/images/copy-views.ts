@@ -3,7 +3,7 @@ import { many } from '../../../protocols/wording/plural.ts'
 import type { CopiesView } from '../../rpc/views.ts'
 import { type MeshPin, pinsOf } from '../../state/mesh-pins.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
-import { keptPin, possibleKeepers, soundKeepers, whyUnsound } from './keepers.ts'
+import { keptPin, possibleHolders, soundHolders, whyUnsound } from './holder-choice.ts'
 import { allVersions } from './store/versions.ts'
 import type { Context } from './context.ts'
 
@@ -13,12 +13,12 @@ export function viewCopies(context: Context, pin: MeshPin): CopiesView {
   // The site's catalog has the current name of an image that was renamed or replaced after it was pinned.
   const listed = pin.site === config.identity.site ? allVersions(agreement.site.state.images) : []
   const names = listed.filter(({ image }) => image === pin.image).map(({ name }) => name)
-  const sound = soundKeepers(context, kept)
+  const sound = soundHolders(context, kept)
   const reasons = pin.keepers.flatMap((host) => {
     const why = whyUnsound(context, kept, host)
     return why === undefined ? [] : `${uniqueNameOf(context, host)} ${why}`
   })
-  const hosts = sound.length < pin.copies ? possibleKeepers(context, kept).length : Infinity
+  const hosts = sound.length < pin.copies ? possibleHolders(context, kept).length : Infinity
   if (hosts < pin.copies)
     reasons.push(`only ${many(hosts, 'host')} may hold it, so add a host or pin fewer copies`)
   return {

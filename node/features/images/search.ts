@@ -111,8 +111,8 @@ export function pinsNamed({ agreement: { mesh } }: Context, typed: string): Mesh
 function foundByPin({ agreement: { mesh }, observation }: Context, pin: MeshPin): FoundImage {
   const { bytes, cloud, container, dataBytes, image, keepers, name, project } = pin
   const present = keepers.filter((host) => host in mesh.state.peers)
-  const keeper = present.find((host) => observation.liveness.reaches(host)) ?? present[0] ?? ''
-  const site = mesh.state.sites[mesh.state.peers[keeper]?.site ?? pin.site]?.name ?? ''
+  const holder = present.find((host) => observation.liveness.reaches(host)) ?? present[0] ?? ''
+  const site = mesh.state.sites[mesh.state.peers[holder]?.site ?? pin.site]?.name ?? ''
   return {
     image,
     name,

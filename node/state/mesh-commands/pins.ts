@@ -4,13 +4,13 @@ import { imageId, peerId } from '../../../protocols/ids.ts'
 import { MESH_PINS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { meshRow } from '../commands.ts'
-import { keeperFields, pinnedFields, pinsOf } from '../mesh-pins.ts'
+import { holderFields, pinnedFields, pinsOf } from '../mesh-pins.ts'
 import { without } from '../mesh.ts'
 import { itself, OPERATOR } from '../access/proposers.ts'
 
 export const PIN_COMMANDS = {
-  /** Pins an image, or changes its number of copies. `keepers` are the first keepers of a new pin. */
-  'image-pin': meshRow({ ...pinnedFields, keepers: keeperFields.keepers })({
+  /** Pins an image, or changes its number of copies. `keepers` are the first holders of a new pin. */
+  'image-pin': meshRow({ ...pinnedFields, keepers: holderFields.keepers })({
     level: IMAGE_COPIES,
     by: OPERATOR,
     uncommitted: 'applied',
@@ -24,7 +24,7 @@ export const PIN_COMMANDS = {
     },
   }),
 
-  /** Ends a pin, so that its keepers may delete the image. */
+  /** Ends a pin, so that its holders may delete the image. */
   'image-unpin': meshRow({ image: imageId })({
     level: IMAGE_COPIES,
     by: OPERATOR,
@@ -36,7 +36,7 @@ export const PIN_COMMANDS = {
   }),
 
   /** Sets the hosts that keep a pinned image. It changes nothing if the image has been unpinned. */
-  'image-keepers': meshRow({ image: imageId, ...keeperFields })({
+  'image-keepers': meshRow({ image: imageId, ...holderFields })({
     level: IMAGE_COPIES,
     by: OPERATOR,
     uncommitted: 'applied',
@@ -47,7 +47,7 @@ export const PIN_COMMANDS = {
     },
   }),
 
-  /** Records that a keeper's copy of a pinned image is no longer complete. */
+  /** Records that a holder's copy of a pinned image is no longer complete. */
   'image-damaged': meshRow({ image: imageId, peer: peerId })({
     level: IMAGE_COPIES,
     by: itself('peer'),

@@ -107,14 +107,14 @@ test.serial(
   'a VM that a recovered log lacks comes back only by force while a host has not reported',
   withTills(async (t, { run, running, stage }) => {
     await run('vm delete hill/till --yes')
-    const keeper = stage.cluster.host('hill-1')
+    const holder = stage.cluster.host('hill-1')
     const other = stage.cluster.host('hill-2')
     await stage.linger()
     other.cutPower()
-    keeper.stop(() => keeper.recover('site/hill', () => keeper.start(() => {})))
+    holder.stop(() => holder.recover('site/hill', () => holder.start(() => {})))
     await stage.until(
       'hill-1 has the new log',
-      () => (keeper.node?.context.agreement.site.generation ?? 0) > 0,
+      () => (holder.node?.context.agreement.site.generation ?? 0) > 0,
     )
     await stage.linger()
     t.regex(await run('backup restore /nas hill/till', 2), /may run on hill\/hill-2, which has not reported/)
@@ -220,12 +220,12 @@ longSerial(
     t.regex(await run('vm failover hill/till --to hill-3', 4), /no majority.*raft health --group site\/hill/s)
     const health = await run('raft health --group site/hill', 4, 'hill-3')
     t.regex(health, /unreachable: hill-[12]/)
-    const keeper = cluster.host(/has the log: (\S+)/.exec(health)?.[1] ?? '')
+    const holder = cluster.host(/has the log: (\S+)/.exec(health)?.[1] ?? '')
     await run('peer remove hill/hill-1 --force --yes')
     await run('peer remove hill/hill-2 --force --yes')
-    keeper.stop(() => keeper.recover('site/hill', () => keeper.start(() => {})))
+    holder.stop(() => holder.recover('site/hill', () => holder.start(() => {})))
     await stage.until('the new box knows a leader', () => box.node?.context.agreement.site.leader !== '')
-    // While the keeper hands the group over, the site has its majority.
+    // While the holder hands the group over, the site has its majority.
     await stage.until('the new box leads', async () => {
       const plan = await stage.type({ peer: 'harbour-1' }, 'vm failover hill/till --dry-run'.split(' '))
       t.notRegex(plan.err + plan.out, /has no majority/)

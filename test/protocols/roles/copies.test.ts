@@ -20,7 +20,7 @@ const near = { rttMs: { [SELF]: 5 } }
 const metered = { metered: true }
 const lost = (forMs: number): Partial<Offer> => ({ reachable: false, forMs, hasRoom: false })
 
-const rows: readonly (readonly [what: string, current: string, offers: readonly Offer[], keepers: string])[] =
+const rows: readonly (readonly [what: string, current: string, offers: readonly Offer[], holders: string])[] =
   [
     ['nobody else', '', [], ''],
     ['one other site', '', [offer('b1'), offer('b2')], 'b1'],
@@ -56,11 +56,11 @@ const rows: readonly (readonly [what: string, current: string, offers: readonly 
     ['removed', 'b1 c1', [offer('b1'), offer('d1')], 'b1 d1'],
   ]
 
-for (const [what, current, offers, keepers] of rows)
+for (const [what, current, offers, holders] of rows)
   test(`copies: ${what}`, (t) => {
     const look = { current: current.split(' ').filter(Boolean), offers, self: SELF, uplink: 'a' }
-    t.is(chooseLogHolders(look).join(' '), keepers)
+    t.is(chooseLogHolders(look).join(' '), holders)
     // Asked again with what was chosen, nothing changes.
-    const again = chooseLogHolders({ ...look, current: keepers.split(' ').filter(Boolean) })
-    t.is(again.join(' '), keepers)
+    const again = chooseLogHolders({ ...look, current: holders.split(' ').filter(Boolean) })
+    t.is(again.join(' '), holders)
   })

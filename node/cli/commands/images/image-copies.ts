@@ -16,7 +16,7 @@ export const IMAGE_COPIES_COMMAND: Command = {
   summary: 'List the images that are pinned on several hosts, and the hosts that keep them',
   about: 'The list covers all sites. If an image has too few copies, it says why.',
   examples: [
-    ['image copies', 'with the keepers of each image'],
+    ['image copies', 'with the hosts that keep each image'],
     ['image copies -o json', 'for scripts'],
   ],
   lists: true,

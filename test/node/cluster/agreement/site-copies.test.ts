@@ -15,7 +15,7 @@ const PEERS = ['anna11111111111111', 'bert11111111111111'] as const
 const MEMBERS = PEERS.map((peer) => memberOf(peer, 'first'))
 
 /** A peer that keeps a copy of a lost site's group, and votes in it. */
-function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
+function holderOf(network: SimNetwork, index: 0 | 1): SiteCopies {
   const { world } = network
   const peer = PEERS[index]
   const member = MEMBERS[index] ?? ''
@@ -74,7 +74,7 @@ function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
 test('a copy that leads adapts its timing to its links, and raises its feature level', (t) => {
   const world = new World(1)
   const network = new SimNetwork(world, { wanMs: { min: 50, max: 50 } })
-  const groups = ([0, 1] as const).map((index) => keeperOf(network, index).get(GROUP))
+  const groups = ([0, 1] as const).map((index) => holderOf(network, index).get(GROUP))
   // Timing is shortened after two minutes of round trips.
   world.run(180_000)
   const leader = groups.find((group) => group?.role === 'leader')

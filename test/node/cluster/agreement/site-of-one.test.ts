@@ -2,18 +2,18 @@ import test from 'ava'
 import { votersOf } from '../../../../protocols/raft/configuration.ts'
 import { Mesh } from '../../mesh.ts'
 
-test('the only peer of a site leads it again, after its group was recovered on a keeper of its log', (t) => {
+test('the only peer of a site leads it again, after its group was recovered on a holder of its log', (t) => {
   const mesh = new Mesh(
     ['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })),
     1,
   )
   mesh.running('web', 'bb-1')
   mesh.run(120_000)
-  const keeper = mesh.host('aa-1')
+  const holder = mesh.host('aa-1')
   const lost = mesh.host('bb-1')
   lost.kill()
-  keeper.kill()
-  keeper.recover('site/bb', () => keeper.start())
+  holder.kill()
+  holder.recover('site/bb', () => holder.start())
   mesh.run(10_000)
   lost.start()
   const site = () => lost.node?.context.agreement.site

@@ -207,16 +207,16 @@ for (const isHostBack of [true, false])
       mesh.until('the log drops it', () => mesh.vm('aa-3', id) === undefined, 60_000)
       mesh.run(40_000)
       t.deepEqual(mesh.whereRuns(id), ['bb-1'])
-      const keepers = (): string[] =>
+      const holders = (): string[] =>
         mesh
           .points('bb-1', 'web')
           .flatMap(({ cause, holders }) => (cause === 'kept' ? holders : []))
           .toSorted()
-      t.true(keepers().includes('aa-3'))
+      t.true(holders().includes('aa-3'))
       if (!isHostBack) mesh.host('aa-2').start()
       mesh.run(40_000)
       t.deepEqual(mesh.whereRuns(id), ['bb-1'])
-      t.deepEqual(keepers(), ['aa-2', 'aa-3'])
+      t.deepEqual(holders(), ['aa-2', 'aa-3'])
       t.deepEqual(mesh.context('aa-3').pairs.copies.all(), [])
     },
   )

@@ -17,7 +17,7 @@ test('a download is listed with its bytes and sources while it runs, and only on
     const at = { peer: 'harbour-1' }
     await stage.type(at, 'image import large /large --format raw'.split(' '))
     const fleet = { fleet: 'till', sites: ['hill'], vm: { memory: '64MiB', disks: [{ image: 'large' }] } }
-    // A site that answers would get the image as a keeper of the revision, before the rollout begins.
+    // A site that answers would get the image as a holder of the revision, before the rollout begins.
     stage.cluster.network.cutSite('hill')
     for (let turn = 0; turn < 8; turn++) await stage.linger()
     const applied = await stage.type(at, ['apply', '-f', '-', '--yes'], JSON.stringify(fleet))

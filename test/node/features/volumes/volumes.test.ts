@@ -128,12 +128,12 @@ long(
 long(
   'the second host of a free volume takes the place of one that is removed, and drops its copy when the volume is attached',
   played(async ({ create, has, listed, run, stage, typed, write }, t) => {
-    const keepers = (): number =>
+    const copies = (): number =>
       stage.cluster.hosts.filter(({ node }) => node?.context.volumes.references().length).length
     await create('web', 'harbour-3')
     write('one')
     await typed('vm delete web --yes')
-    await stage.until('two copies', () => keepers() === 2)
+    await stage.until('two copies', () => copies() === 2)
     stage.cluster.host('harbour-3').cutPower()
     await stage.until('the silence', async () =>
       (await run('volume show data')).out.includes('does not answer'),
@@ -142,16 +142,16 @@ long(
     await stage.until('another host', async () =>
       /host: +harbour-[12]/.test((await run('volume show data')).out),
     )
-    await stage.until('two copies again', () => keepers() === 2)
+    await stage.until('two copies again', () => copies() === 2)
     const second = /host: +harbour-1/.test((await run('volume show data')).out) ? 'harbour-2' : 'harbour-1'
     await typed(`peer drain ${second}`)
     await stage.linger()
-    t.is(keepers(), 2)
+    t.is(copies(), 2)
     await typed(`peer drain ${second} --undo`)
     await create('db', 'harbour-2')
     has('one')
     await listed('data attached db harbour-2')
-    await stage.until('no copy', () => keepers() === 0)
+    await stage.until('no copy', () => copies() === 0)
   }),
 )
 

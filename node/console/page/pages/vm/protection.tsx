@@ -88,7 +88,7 @@ function protectionOf(shown: Shown, { moments, points, repositories }: History):
     mesh().hosts.flatMap((host) => [host.name, placeOf(host)].map((name) => [name, host.site] as const)),
   )
   // The VM's points are unknown only if a site that should hold them is silent, because a large mesh always has a silent site.
-  const keepers = [
+  const storingSites = [
     shown.vm.site,
     ...(shown.protect?.replicas ?? []).flatMap((name) => [name, sites.get(name)]),
   ]
@@ -98,8 +98,8 @@ function protectionOf(shown: Shown, { moments, points, repositories }: History):
     nowMs: nowMs(),
     knowsPoints:
       points.error === undefined &&
-      !mesh().hosts.some(({ site, state }) => state === 'asleep' && keepers.includes(site)) &&
-      points.value?.missing.some((name) => keepers.includes(sites.get(name) ?? shown.vm.site)) === false,
+      !mesh().hosts.some(({ site, state }) => state === 'asleep' && storingSites.includes(site)) &&
+      points.value?.missing.some((name) => storingSites.includes(sites.get(name) ?? shown.vm.site)) === false,
     knowsBackups:
       repositories?.every(({ error }) => error === undefined) === true &&
       (shown.protect?.backups ?? []).every(isRead),

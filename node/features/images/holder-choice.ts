@@ -1,8 +1,8 @@
 /**
- * Chooses the *keepers* of images: the hosts that hold a pinned image, or the images of a fleet's revision. The choice
- * reads only the mesh's log and what this peer has heard, and asks no other peer.
+ * Chooses the *holders* of images: the hosts that store a pinned image, or the images of a fleet's revision. The mesh's
+ * log lists them as `keepers`. The choice reads only that log and what this peer has heard, and asks no other peer.
  *
- * Invariant: a keeper is released only when it has left the mesh, or when enough other hosts have complete copies.
+ * Invariant: a holder is released only when it has left the mesh, or when enough other hosts have complete copies.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { COPIES_MAX, LOST_MS } from '../../../protocols/limits.ts'
@@ -19,8 +19,8 @@ import type { Context } from './context.ts'
 
 /** A pinned image or a fleet's revision, with the copies that it needs and has. */
 export type Kept = Pick<MeshPin, 'copies' | 'damaged' | 'image' | 'keepers'> & {
-  /** The most keepers that the mesh's log can record. */
-  readonly keepersMax: number
+  /** The most holders that the mesh's log can record. */
+  readonly holdersMax: number
   /** Returns whether a site, given by id, is trusted with a copy. */
   readonly mayKeep: (site: string) => boolean
   /** Ranks the sites, given by id, that are otherwise equally suitable. The lowest rank is chosen first. */
@@ -30,48 +30,48 @@ export type Kept = Pick<MeshPin, 'copies' | 'damaged' | 'image' | 'keepers'> & {
 /** Describes a pin. The image's own site is chosen first, and limited sites last. */
 export const keptPin = ({ agreement: { mesh } }: Context, pin: MeshPin): Kept => ({
   ...pin,
-  keepersMax: COPIES_MAX,
+  holdersMax: COPIES_MAX,
   mayKeep: (site) => mayKeepPin(mesh.state, pin, site),
   rankOf: (site) => (site === pin.site ? 0 : 1 + Number(isLimited(mesh.state, site))),
 })
 
 /**
- * Returns the hosts that should keep the copies: present keepers, and hosts that can fetch a copy now.
+ * Returns the hosts that should keep the copies: present holders, and hosts that can fetch a copy now.
  * @param without The hosts that have failed to fetch a copy.
  */
-export function chooseKeepers(context: Context, kept: Kept, without: readonly PeerId[] = []): PeerId[] {
-  const sound = soundKeepers(context, kept)
+export function chooseHolders(context: Context, kept: Kept, without: readonly PeerId[] = []): PeerId[] {
+  const sound = soundHolders(context, kept)
   const sites = new Set(sound.map((host) => siteOf(context, host)))
   // The usual case needs no look at the other hosts, of which a mesh may have thousands.
   if (sites.size >= kept.copies) return pick(context, kept, sound)
-  const others = possibleKeepers(context, kept).filter(
+  const others = possibleHolders(context, kept).filter(
     (host) => !sound.includes(host) && !without.includes(host) && whyUnable(context, host) === undefined,
   )
   return pick(context, kept, [...sound, ...others])
 }
 
 /**
- * Returns the keepers to record once the hosts `fetched` have complete copies. Until enough copies are sound no keeper
+ * Returns the holders to record once the hosts `fetched` have complete copies. Until enough copies are sound no holder
  * is released, because a copy that does not count may be the only intact one.
  */
-export function nextKeepers(context: Context, kept: Kept, fetched: readonly PeerId[]): PeerId[] {
-  const sound = pick(context, kept, [...new Set([...soundKeepers(context, kept), ...fetched])])
-  return sound.length >= kept.copies ? sound : withPresentKeepers(context, kept, sound)
+export function nextHolders(context: Context, kept: Kept, fetched: readonly PeerId[]): PeerId[] {
+  const sound = pick(context, kept, [...new Set([...soundHolders(context, kept), ...fetched])])
+  return sound.length >= kept.copies ? sound : withPresentHolders(context, kept, sound)
 }
 
-/** Adds the recorded keepers that are still in the mesh. If the log cannot record them all, damaged copies go first. */
-export function withPresentKeepers(context: Context, kept: Kept, hosts: readonly PeerId[]): PeerId[] {
+/** Adds the recorded holders that are still in the mesh. If the log cannot record them all, damaged copies go first. */
+export function withPresentHolders(context: Context, kept: Kept, hosts: readonly PeerId[]): PeerId[] {
   const present = kept.keepers
     .filter((host) => host in context.agreement.mesh.state.peers)
     .toSorted((a, b) => Number(kept.damaged.includes(a)) - Number(kept.damaged.includes(b)))
-  return [...new Set([...hosts, ...present])].slice(0, kept.keepersMax)
+  return [...new Set([...hosts, ...present])].slice(0, kept.holdersMax)
 }
 
-export const soundKeepers = (context: Context, kept: Kept): PeerId[] =>
+export const soundHolders = (context: Context, kept: Kept): PeerId[] =>
   kept.keepers.filter((host) => whyUnsound(context, kept, host) === undefined)
 
 /**
- * Returns why a keeper's copy does not count, in words that follow the keeper's name. The copy of a sleeping host
+ * Returns why a holder's copy does not count, in words that follow the holder's name. The copy of a sleeping host
  * counts, and so does that of a host which has been silent for less than LOST_MS.
  */
 export function whyUnsound(context: Context, kept: Kept, host: PeerId): string | undefined {
@@ -79,14 +79,14 @@ export function whyUnsound(context: Context, kept: Kept, host: PeerId): string |
   // A host that this peer has not heard since its own start stays `unknown`, and never becomes `lost`.
   const unheardMs = state === 'unknown' ? (context.observation.liveness.goneMs(host) ?? 0) : 0
   if (!(host in context.agreement.mesh.state.peers)) return 'was removed'
-  if (!isPossibleKeeper(context, kept, host)) return 'may not hold it'
+  if (!isPossibleHolder(context, kept, host)) return 'may not hold it'
   if (state === 'lost' || unheardMs >= LOST_MS) return 'is lost'
   return kept.damaged.includes(host) ? 'has a damaged copy' : undefined
 }
 
 /** Returns the hosts that may hold a copy, whether or not they answer. */
-export const possibleKeepers = (context: Context, kept: Kept): PeerId[] =>
-  Object.keys(context.agreement.mesh.state.peers).filter((host) => isPossibleKeeper(context, kept, host))
+export const possibleHolders = (context: Context, kept: Kept): PeerId[] =>
+  Object.keys(context.agreement.mesh.state.peers).filter((host) => isPossibleHolder(context, kept, host))
 
 /** Returns why a host cannot fetch a copy now, in words that follow its name. */
 export function whyUnable(context: Context, host: PeerId): string | undefined {
@@ -126,7 +126,7 @@ function pick(context: Context, kept: Kept, hosts: readonly PeerId[]): PeerId[] 
   return picked.map(({ id }) => id)
 }
 
-function isPossibleKeeper(context: Context, kept: Kept, host: PeerId): boolean {
+function isPossibleHolder(context: Context, kept: Kept, host: PeerId): boolean {
   const site = siteOf(context, host)
   if (!kept.mayKeep(site)) return false
   return !isWitness(context.observation.digest(site)?.digest.hosts?.find(({ id }) => id === host))

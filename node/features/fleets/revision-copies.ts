@@ -1,4 +1,4 @@
-/** Says which copies a fleet's revision needs, and asks hosts to fetch them. ../images/keepers.ts chooses the hosts. */
+/** Says which copies a fleet's revision needs, and asks hosts to fetch them. ../images/holder-choice.ts chooses the hosts. */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -9,7 +9,7 @@ import { candidateOf, fleetsOf, type ListedRevision, stableOf } from '../../stat
 import { ask } from '../../toolkit/ask.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { offer } from '../../toolkit/relations.ts'
-import type { Kept } from '../images/keepers.ts'
+import type { Kept } from '../images/holder-choice.ts'
 import { revisionsOf } from './revisions.ts'
 import type { Revision } from './rules/revision.ts'
 import type { Context } from './context.ts'
@@ -33,7 +33,7 @@ export const keptRevision = (
 ): Kept => ({
   image: file.image,
   copies: REVISION_HOLDERS,
-  keepersMax: REVISION_HOLDERS,
+  holdersMax: REVISION_HOLDERS,
   keepers,
   damaged: [],
   mayKeep: () => true,
