@@ -43,12 +43,12 @@ export const FLEET_PUBLISHING = {
       })
     // Only uploaded parts may be joined. Otherwise a caller could read any image by naming it as a part of the
     // revision.
-    if (!after.every((file) => revisions.isLeased(file)))
+    if (!after.every((file) => revisions.isUploaded(file)))
       refuse({ code: 'USAGE', why: 'an earlier part of the upload has expired', next: 'repeat the command' })
     const parts: Uint8Array[] = []
     for (const file of after) parts.push(yield* revisions.bytes({ file, keepers: [] }))
     const stored = yield* storeBytes(context.ports, Buffer.concat([...parts, last]))
-    return stored && revisions.lease(stored) ? stored : refuse(BUSY)
+    return stored && revisions.protect(stored) ? stored : refuse(BUSY)
   },
 
   *'fleet.publish'(context, { params }) {
@@ -150,7 +150,7 @@ function* publish(
  * revisions.
  */
 function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revision): Routine<Kept> {
-  if (revisionsOf(context).lease(file)?.download !== undefined) return yield* keep(context, file, [], true)
+  if (revisionsOf(context).protect(file)?.download !== undefined) return yield* keep(context, file, [], true)
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
   const holders = yield* parallel(Object.entries(images), function* ([name, { image }]) {
     const earlierHolders = earlier.findLast((each) => each.images.includes(image))?.keepers ?? []
@@ -163,16 +163,16 @@ function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revisio
 
 function* keep(context: Context, file: DiskImage, from: PeerId[], isOwn: boolean): Routine<Kept> {
   const revisions = revisionsOf(context)
-  const lease = revisions.lease(file) ?? refuse(BUSY)
-  revisions.keep(lease, { file, keepers: from }, isOwn)
-  const end = yield* poll(PROGRESS_MS, () => lease.end)
-  const { doneBytes, images } = lease
+  const upload = revisions.protect(file) ?? refuse(BUSY)
+  revisions.keep(upload, { file, keepers: from }, isOwn)
+  const end = yield* poll(PROGRESS_MS, () => upload.end)
+  const { doneBytes, images } = upload
   if (end === undefined) return { isKept: false, doneBytes }
   if (end.ok && (yield* context.retention.remoteCopies.holdsAll(images))) return { isKept: true, doneBytes }
   // The next request starts a new download, which also repairs a copy that has lost chunks.
-  if (lease.end === end) {
-    delete lease.end
-    delete lease.download
+  if (upload.end === end) {
+    delete upload.end
+    delete upload.download
   }
   return end.ok ? { isKept: false, doneBytes } : refuse(end.failure)
 }

@@ -3,7 +3,7 @@
  * lists them.
  *
  * A revision's *holders* (`keepers` in the log) also keep its images. They fetch the images before the revision is
- * committed, so until then a lease protects the images from deletion.
+ * committed, so until then the revision counts as an *upload*, which protects the images from deletion.
  */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
@@ -24,7 +24,7 @@ import type { Revision } from './rules/revision.ts'
 import { refusesUnsigned } from './rules/signed.ts'
 
 type Located = Pick<ListedRevision, 'file'> & { readonly keepers: readonly PeerId[] }
-type Lease = {
+type Upload = {
   untilMs: number
   images: ImageId[]
   doneBytes: number
@@ -36,23 +36,23 @@ type Lease = {
  * How long an unpublished revision is kept after the publishing command's last request. The command repeats its request
  * every second.
  */
-const LEASE_MS = 300_000
+const UPLOAD_MS = 300_000
 /**
- * The most unpublished files that are protected from deletion (leased) at once. A revision is uploaded in up to 16
+ * The most unpublished files that are protected from deletion at once. A revision is uploaded in up to 16
  * parts, and `apply` publishes one fleet after another.
  */
-const LEASES_MAX = 16 * FLEETS_MAX
+const UPLOADS_MAX = 16 * FLEETS_MAX
 /** The delay before a failed download of a revision is retried. */
 const RETRY_MS = 3_000
 
 export const revisionsOf = memory((context: Context) => new Revisions(context))
 
-export const REVISION_LEASES: Loop<Context> = {
-  name: 'revision-leases',
+export const REVISION_UPLOADS: Loop<Context> = {
+  name: 'revision-uploads',
   on: 'every-peer',
-  due: (context) => revisionsOf(context).hasLeases,
-  delayMs: LEASE_MS,
-  run: (context) => revisionsOf(context).endLeases(),
+  due: (context) => revisionsOf(context).hasUploads,
+  delayMs: UPLOAD_MS,
+  run: (context) => revisionsOf(context).endUploads(),
 }
 
 class Revisions {
@@ -60,18 +60,18 @@ class Revisions {
   readonly #runner: Runner
   readonly #cache = new Map<ImageId, Outcome<RevisionFile>>()
   readonly #loading = new Map<ImageId, Branch<RevisionFile>>()
-  readonly #leases = new Map<ImageId, Lease>()
+  readonly #uploads = new Map<ImageId, Upload>()
 
   constructor(context: Context) {
     this.#context = context
     this.#runner = context.bugs.runner('the download of a revision')
     context.retention.register(() => [
-      { kind: 'use', images: [...this.#leases.values()].flatMap(({ images }) => images) },
+      { kind: 'use', images: [...this.#uploads.values()].flatMap(({ images }) => images) },
     ])
   }
 
-  get hasLeases(): boolean {
-    return this.#leases.size > 0
+  get hasUploads(): boolean {
+    return this.#uploads.size > 0
   }
 
   /**
@@ -136,38 +136,38 @@ class Revisions {
     return keepers.filter((peer) => peer !== config.identity.peer && observation.liveness.reaches(peer))
   }
 
-  isLeased({ image }: DiskImage): boolean {
-    return this.#leases.has(image)
+  isUploaded({ image }: DiskImage): boolean {
+    return this.#uploads.has(image)
   }
 
-  /** Keeps a file on this peer for another LEASE_MS. Returns undefined if too many files are leased. */
-  lease({ image }: DiskImage): Lease | undefined {
-    if (!this.#leases.has(image) && this.#leases.size >= LEASES_MAX) return undefined
-    const lease = this.#leases.get(image) ?? { untilMs: 0, images: [image], doneBytes: 0 }
-    lease.untilMs = this.#context.ports.clock.nowMs() + LEASE_MS
-    this.#leases.set(image, lease)
-    return lease
+  /** Keeps a file on this peer for another UPLOAD_MS. Returns undefined if too many files are protected. */
+  protect({ image }: DiskImage): Upload | undefined {
+    if (!this.#uploads.has(image) && this.#uploads.size >= UPLOADS_MAX) return undefined
+    const upload = this.#uploads.get(image) ?? { untilMs: 0, images: [image], doneBytes: 0 }
+    upload.untilMs = this.#context.ports.clock.nowMs() + UPLOAD_MS
+    this.#uploads.set(image, upload)
+    return upload
   }
 
   /**
    * Starts to fetch a fleet's revision with its images, unless that has begun. Once the caller has cleared a failure
-   * from `lease`, the next call starts again.
+   * from `upload`, the next call starts again.
    */
-  keep(lease: Lease, located: Located, isOwn: boolean): void {
-    if (lease.download !== undefined) return
-    lease.download = { cancel: () => {} }
-    this.#runner.run(this.#fetchImages(lease, located, isOwn), (end) => (lease.end = end))
+  keep(upload: Upload, located: Located, isOwn: boolean): void {
+    if (upload.download !== undefined) return
+    upload.download = { cancel: () => {} }
+    this.#runner.run(this.#fetchImages(upload, located, isOwn), (end) => (upload.end = end))
   }
 
-  *#fetchImages(lease: Lease, located: Located, isOwn: boolean): Routine {
+  *#fetchImages(upload: Upload, located: Located, isOwn: boolean): Routine {
     const read = yield* this.load(located)
     const revision = isOwn ? read.revision : this.#trusted(read)
     const images = [located.file, ...Object.values(revision.images)]
-    lease.images = images.map(({ image }) => image)
+    upload.images = images.map(({ image }) => image)
     const wanted = { images, holders: this.holders(located) }
     const download = (): Routine<unknown> =>
       waitFor((done) => {
-        lease.download = this.#context.pull(wanted, ({ doneBytes }) => (lease.doneBytes = doneBytes), done)
+        upload.download = this.#context.pull(wanted, ({ doneBytes }) => (upload.doneBytes = doneBytes), done)
       })
     const isRelease = isOfHosts(revision) && images.length > 1
     if (isRelease && !isOwn) yield* withInstalledChunks(this.#context, download())
@@ -207,11 +207,11 @@ class Revisions {
     if (!read.ok) this.#runner.after(RETRY_MS, () => this.#cache.delete(image))
   }
 
-  endLeases(): void {
+  endUploads(): void {
     const { ports, retention } = this.#context
-    for (const [image, { download, end, untilMs }] of this.#leases) {
+    for (const [image, { download, end, untilMs }] of this.#uploads) {
       if (untilMs > ports.clock.nowMs()) continue
-      this.#leases.delete(image)
+      this.#uploads.delete(image)
       if (end === undefined) download?.cancel()
       // Only the uploaded parts of a fleet's revision are discarded at once. A complete revision may already be in the
       // mesh's log without this peer knowing.

@@ -18,7 +18,7 @@ import { PROGRESS_MS } from '../fleets/revision-copies.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The time after the leader's last request at which a download is given up, and no longer protects its image. */
-const LEASE_MS = 60_000
+const IDLE_MS = 60_000
 /** The interval at which a holder counts the chunks of a copy in which no read has found damage. */
 const CHECK_MS = 3_600_000
 
@@ -27,7 +27,7 @@ const stateAt = memory(({ bugs, ports }: Context) => ({
   downloads: new FollowedWork<true>(ports.clock, bugs.runner('the copy of a pinned image'), {
     waitMs: PROGRESS_MS,
     freshMs: Infinity,
-    idleMs: LEASE_MS,
+    idleMs: IDLE_MS,
     max: MESH_PINS_MAX,
   }),
   doneBytes: new Map<ImageId, number>(),
