@@ -32,7 +32,7 @@ export async function checkForOlder(session: Session, method: string, params: ob
 }
 
 /** Returns the site of the peer. An operator whose role holds at another site sees only that site, which then counts. */
-async function ownSite(session: Session): Promise<string> {
+export async function ownSite(session: Session): Promise<string> {
   const sites = await session.get('site.list')
   return (sites.find(({ self }) => self) ?? sites[0])?.name ?? ''
 }

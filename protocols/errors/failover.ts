@@ -7,7 +7,7 @@ export const FAILOVER_ERRORS = {
     exit: 4,
     say: (f) => `${f.vm} needs no failover: its host ${f.host} answers, or did until a moment ago`,
     next: (f) =>
-      `godwit vm move ${f.vm} --to PEER, which loses nothing; godwit status if that host lacks its disks`,
+      `godwit vm move ${f.vm} --to PEER, which loses nothing; godwit vm restore ${f.vm} --at TIME to go back in time; godwit status if that host lacks its disks`,
   }),
   NO_COPY: row<{ vm: string; why: string }>({
     retry: true,

@@ -237,7 +237,7 @@ export const ON_A_LOST_VM: readonly Row[] = [
   [1.5, (d) => hasRoom(d) && `vm failover ${d.vm.address} --as ${d.dice.pick(NAMES)} --yes`],
   [1, (d) => `vm failover --host ${d.vm.site}/${d.vm.host.terms.name} --force --yes`],
   [2, (d) => `vm delete ${d.vm.address} ${maybe(d, '--force', 0.7)} --yes`],
-  [2, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],
+  [2, (d) => withOne(d, placesOf(d), (path) => `vm restore ${d.vm.address} --from ${path} --plain --yes`)],
   [2, (d) => `vm set ${d.vm.address} --cpus ${1 + d.dice.below(4)} --queue --expires 2m`],
   [
     4,

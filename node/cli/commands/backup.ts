@@ -3,18 +3,16 @@ import { DEFAULT_BACKUP_KEEP, storedSpan } from '../../vm/protection/protection.
 import { specChangesFor } from '../../vm/protection/rule-changes.ts'
 import type { BackupRule } from '../../vm/spec/spec-protection.ts'
 import { type ArgumentRow, below, type Command, instead, type OptionRow, OWN } from '../command.ts'
-import { keyFileOf } from '../credentials/key-file.ts'
 import { envelopeOf, PARTIAL, usage } from '../failures.ts'
-import { follow } from '../waits/job.ts'
 import { restoreAll } from '../restore-all.ts'
 import type { Session } from '../session.ts'
 import { showOrWatch } from '../output/watch.ts'
 import { VMS } from './arguments.ts'
 import { ACCESS, openRepository, PLACE, placeOf, SAVED_VM, WHERE } from './backup-access.ts'
 import { BACKUP_FILES } from './vms/vm-files.ts'
-import { DETACH, finish, runJob } from './job.ts'
+import { DETACH, runJob } from './job.ts'
 import { checkKeep, refuseMisreadKeep } from './keep-flag.ts'
-import { CHOICE_OPTIONS, choiceOf, restore } from './vms/vm-restore.ts'
+import { backupTermsOf, CHOICE_OPTIONS, choiceOf, GONE_VM_OPTIONS, restoreBackup } from './vms/vm-restore.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
 import { confirmedRule } from '../losses.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -100,7 +98,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
   },
   {
     name: 'backup restore',
-    guesses: ['qmrestore', 'vm restore --from'],
+    guesses: ['qmrestore'],
     summary: 'Bring a VM back from a backup, or all that are gone',
     about:
       'A VM that the mesh has goes back as with vm restore. Any other is created at its site with its name, its MAC addresses and its instance id, ' +
@@ -111,13 +109,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       { flags: '--as <name>', summary: 'make a copy under this name, without a network' },
       { flags: '--all', summary: 'every VM of these backups that the mesh lacks; the others are left alone' },
       { flags: '--site <site>', summary: 'with --all: only the VMs of this site', complete: 'site' },
-      {
-        flags: '--to <site>',
-        summary: 'create a VM that is gone at this site instead of its own',
-        complete: 'site',
-      },
-      { flags: '--force', summary: 'create it although a silent site may still run it' },
-      { flags: '--no-start', summary: 'leave a new VM off, also if it ran when the backup was made' },
+      ...GONE_VM_OPTIONS,
       ...ACCESS,
     ],
     destroys: { what: 'the present state of a VM that the mesh has, unless --as or --all is given' },
@@ -127,7 +119,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     ],
     ending: OWN,
     timeout: '24h',
-    run: restoreBackup,
+    run: restoreBackups,
   },
   BACKUP_FILES,
   {
@@ -337,48 +329,17 @@ async function listKnown(session: Session): Promise<number> {
   return exit === 0 && isPartial ? PARTIAL : exit
 }
 
-async function restoreBackup(session: Session): Promise<number> {
+async function restoreBackups(session: Session): Promise<number> {
   const path = placeOf(session, session.word('place'))
-  const terms = {
-    ...choiceOf(session),
-    as: session.text('as'),
-    to: session.text('to'),
-    force: session.has('force'),
-    start: session.values['start'] === false ? false : undefined,
-  }
   const isAll = session.has('all')
   if (isAll === (session.words['vm'] !== undefined))
     usage('name either a VM or --all', `godwit backup list ${path}`)
-  if (isAll && (terms.as ?? terms.point) !== undefined) usage('--as and --point are for one VM')
   if (!isAll && session.text('site') !== undefined) usage('--site needs --all; name one VM as site/name')
-  if (terms.as !== undefined && terms.to !== undefined)
-    usage('--as makes its copy at this site, and takes no --to')
+  if (!isAll) return restoreBackup(session, path)
+  const terms = backupTermsOf(session)
+  if ((terms.as ?? terms.point) !== undefined) usage('--as and --point are for one VM')
   await openRepository(session, path, false)
-  if (isAll) return restoreAll(session, path, terms)
-  const order = { path, name: session.word('vm'), ...terms }
-  // This command drives the restore itself if it may need a confirmation or have to sign a request, because a job can do
-  // neither.
-  const mayAsk = !session.has('yes') && terms.as === undefined
-  const needsCommand = mayAsk || keyFileOf(session) !== undefined
-  if (!needsCommand) return finishRecovery(session, (await session.get('backup.recover', order)).job)
-  const { job } = await session.get('backup.restore', order)
-  const end = await follow(session, job, { needsCommand: false })
-  if ('exit' in end) return end.exit
-  const { of: vm, point } = end.job.result
-  return vm === undefined ? finish(session, job) : restore(session, { point }, vm)
-}
-
-/**
- * Follows a recovery job. Once the VM's host has started its own restore job, it follows that job, which has the
- * progress and the result.
- */
-async function finishRecovery(session: Session, job: string): Promise<number> {
-  let shown = job
-  const end = await follow(session, job, {
-    see: ({ result }) => void (shown = result['restoreJob'] ?? job),
-    isOver: () => shown !== job,
-  })
-  return 'exit' in end && shown === job ? end.exit : finish(session, shown)
+  return restoreAll(session, path, terms)
 }
 
 /** Returns no question for a prune that only frees space. */

@@ -22,7 +22,7 @@ const fleet = (keep: string): string =>
 const DESTROYING: Readonly<Record<string, readonly string[]>> = {
   'vm delete': ['VM', 'VM --force', 'VM --queue'],
   'vm set': ['VM --remove-disk 1'],
-  'vm restore': ['VM --point saved'],
+  'vm restore': ['VM --point saved', 'VM --from /nas --plain'],
   'vm snapshot restore': ['VM saved'],
   'vm snapshot delete': ['VM saved'],
   'vm protect': ['VM --keep 1h', 'VM --off', 'VM --none', 'VM --no-replicas', 'VM --default'],
@@ -257,13 +257,14 @@ test('no such command takes the bare name of another site, or a part of an id', 
     const parts = [
       // Backups and jobs are found by no part of a VM's id.
       ...named(
-        lines.filter((line) => !/^(backup|job)/.test(line)),
+        lines.filter((line) => !/^(backup|job)|--from/.test(line)),
         id.slice(-8),
         peer.slice(-8),
       ),
       `vm snapshot delete near ${point.slice(-8)} --yes`,
       `vm restore near --point ${point.slice(-8)} --yes`,
       `backup restore /nas near --point ${backup?.id.slice(-8)} --plain --yes`,
+      `vm restore near --from /nas --point ${backup?.id.slice(-8)} --plain --yes`,
       `backup prune /nas near --point ${backup?.id.slice(-8)} --plain --yes`,
       `job cancel ${(await ask('job.list'))[0]?.id.slice(-8)} --force --yes`,
       `image rm ${(await ask('image.show', { name: 'data' })).id.slice(0, 12)} --yes`,

@@ -14,6 +14,7 @@ import { usage } from '../../failures.ts'
 import { humanDuration } from '../../output/human.ts'
 import { exitOf, follow } from '../../waits/job.ts'
 import { Wait } from '../../waits/wait.ts'
+import { afterSiteRecover, withAdvice } from '../../right-command.ts'
 import type { Session } from '../../session.ts'
 import { localTime } from '../../input/times.ts'
 import { EARLY, earlyOf, hintAtEarly } from '../vms/early-flag.ts'
@@ -83,7 +84,7 @@ async function recover(session: Session): Promise<number> {
   if (drill && session.has('recoverMesh')) usage('--drill changes nothing, so it goes without --recover-mesh')
   if (drill && session.has('early')) usage('--drill tests whole disks, so it goes without --early')
   const order = { name, to, drill, bridges: bridgesOf(session) }
-  const plan = await planOnceLost(session, order)
+  const plan = await withAdvice(session, planOnceLost(session, order), afterSiteRecover, name)
   // An operator's answer to the question counts as the flag.
   const recoversMesh =
     plan.first !== '' && (session.has('recoverMesh') || (plan.mesh !== undefined && asksOperator(session)))

@@ -6,6 +6,7 @@ import { stopOrder } from '../../../reconcile/stop-order.ts'
 import { type Command, OWN } from '../../command.ts'
 import { agreed, confirmed, DRY_RUN, noteAssumedForce } from '../../input/confirmation.ts'
 import { usage } from '../../failures.ts'
+import { afterFailover, withAdvice } from '../../right-command.ts'
 import { runEach } from '../../several.ts'
 import { humanDuration } from '../../output/human.ts'
 import type { Session } from '../../session.ts'
@@ -106,12 +107,13 @@ async function namesOf(session: Session): Promise<readonly string[]> {
 }
 
 async function planned(session: Session, name: string): Promise<FailoverPlan> {
-  const plan = await session.get('vm.failover.plan', {
+  const asked = session.get('vm.failover.plan', {
     name,
     to: session.text('to'),
     as: session.text('as'),
     ...choiceOf(session),
   })
+  const plan = await withAdvice(session, asked, afterFailover, name)
   if (session.has('force')) {
     await checkExact(session, 'vm', name, { id: plan.point.vm, name: plan.name, site: plan.site })
     refuseIf(whyNotWholePoint(session.text('point'), plan.point))

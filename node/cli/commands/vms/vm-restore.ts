@@ -1,13 +1,17 @@
-/** Commands that list the recovery points of a VM, restore the VM to a point, or clone it. */
+/** Commands that list the recovery points of a VM, restore the VM to a point or a backup, or clone it. */
 import type { Choice, PointView } from '../../../rpc/operations/points.ts'
-import { type Command, type OptionRow, OWN } from '../../command.ts'
+import { camel, type Command, longOf, type OptionRow, OWN } from '../../command.ts'
+import { keyFileOf } from '../../credentials/key-file.ts'
 import { confirmed, nameInQuestion } from '../../input/confirmation.ts'
 import { usage } from '../../failures.ts'
 import type { Session } from '../../session.ts'
 import { localTime, momentOf } from '../../input/times.ts'
 import { showOrWatch } from '../../output/watch.ts'
+import { follow } from '../../waits/job.ts'
+import { afterRestore, withAdvice } from '../../right-command.ts'
 import { VM } from '../arguments.ts'
-import { DETACH, runJob } from '../job.ts'
+import { ACCESS, openRepository, placeOf, WHERE } from '../backup-access.ts'
+import { DETACH, finish, runJob } from '../job.ts'
 import { refuseIf } from '../../../../protocols/outcome.ts'
 import { whyNotWholePoint } from '../../../rpc/exact-names.ts'
 
@@ -29,6 +33,19 @@ export const RESTORE_OPTIONS: readonly OptionRow[] = [
   DETACH,
 ]
 
+/** The flags for a VM that the mesh lacks, and that a backup creates again. */
+export const GONE_VM_OPTIONS: readonly OptionRow[] = [
+  {
+    flags: '--to <site>',
+    summary: 'create a VM that is gone at this site instead of its own',
+    complete: 'site',
+  },
+  { flags: '--force', summary: 'create it although a silent site may still run it' },
+  { flags: '--no-start', summary: 'leave a new VM off, also if it ran when the backup was made' },
+]
+
+const BACKUP_OPTIONS = [...GONE_VM_OPTIONS, ...ACCESS]
+
 export const VM_RESTORE_COMMANDS: readonly Command[] = [
   {
     name: 'vm points',
@@ -48,25 +65,26 @@ export const VM_RESTORE_COMMANDS: readonly Command[] = [
   {
     name: 'vm restore',
     group: 'Go back in time',
-    summary: 'Take a VM back to an earlier time',
+    summary: 'Take a VM back to an earlier time, from a recovery point or a backup',
     about:
       'The guest is ended, and starts again if it ran. The state that it had becomes a snapshot. It gets the disks and the hardware ' +
-      'of that time; its name, labels and protection stay.',
+      'of that time; its name, labels and protection stay. With --from, a VM that is gone is created again, as by backup restore.',
     arguments: [VM],
-    options: [...CHOICE_OPTIONS, ...RESTORE_OPTIONS],
+    options: [
+      ...CHOICE_OPTIONS,
+      ...RESTORE_OPTIONS,
+      { flags: '--from <place>', summary: `restore a backup, by default the newest: ${WHERE}`, file: 'host' },
+      ...BACKUP_OPTIONS.map((option) => ({ ...option, summary: `with --from: ${option.summary}` })),
+    ],
     destroys: { what: 'the present state of the VM, unless --as is given' },
     examples: [
       ['vm restore web --at 10:42', 'as it was then, after a question'],
       ['vm restore web --at 2h --as web-old', 'a copy beside it, to look at'],
+      ['vm restore web --from /mnt/usb', 'from its newest backup, also if it was deleted'],
     ],
     ending: OWN,
-    timeout: '2h',
-    run: (session) =>
-      restore(
-        session,
-        choiceOf(session) ??
-          usage('say when, with --at or --point', `godwit vm points ${session.word('vm')}`),
-      ),
+    timeout: '24h',
+    run: restoreVm,
   },
   {
     name: 'vm copy',
@@ -99,6 +117,29 @@ export function choiceOf(session: Session): Choice | undefined {
   return { atMs: momentOf('--at', at, session.io.nowMs()) }
 }
 
+async function restoreVm(session: Session): Promise<number> {
+  const name = session.word('vm')
+  const from = session.text('from')
+  if (from !== undefined) {
+    if (session.has('detach')) usage('--detach does not go with --from; Ctrl-C leaves the job running')
+    return restoreBackup(session, placeOf(session, from))
+  }
+  const stray = BACKUP_OPTIONS.map(longOf).find((flag) => isTyped(session, flag))
+  if (stray !== undefined) usage(`${stray} is for a backup, and needs --from`, 'godwit backup list')
+  const choice =
+    choiceOf(session) ??
+    usage(
+      'say when, with --at or --point, or name a backup repository with --from',
+      `godwit vm points ${name}`,
+    )
+  return withAdvice(session, restore(session, choice), afterRestore, name)
+}
+
+function isTyped({ values }: Session, flag: string): boolean {
+  if (flag.startsWith('--no-')) return values[camel(flag.slice('--no-'.length))] === false
+  return values[camel(flag.slice('--'.length))] !== undefined
+}
+
 export async function restore(session: Session, choice: Choice, id?: string): Promise<number> {
   const name = id ?? session.word('vm')
   const as = session.text('as')
@@ -110,6 +151,45 @@ export async function restore(session: Session, choice: Choice, id?: string): Pr
   const question = `End the guest of ${vm}, and take it back to ${to}?`
   if (!(await confirmed(session, `a restore over ${session.word('vm')}`, question))) return 1
   return runJob(session, 'vm.restore', { name, point, memory: session.values['memory'] !== false })
+}
+
+export const backupTermsOf = (session: Session) => ({
+  ...choiceOf(session),
+  as: session.text('as'),
+  to: session.text('to'),
+  force: session.has('force'),
+  start: session.values['start'] === false ? false : undefined,
+})
+
+/** Restores one VM from the repository at `path`, for `vm restore --from` and for `backup restore`. */
+export async function restoreBackup(session: Session, path: string): Promise<number> {
+  const order = { path, name: session.word('vm'), ...backupTermsOf(session) }
+  if (order.as !== undefined && order.to !== undefined)
+    usage('--as makes its copy at this site, and takes no --to')
+  await openRepository(session, path, false)
+  // This command drives the restore itself if it may need a confirmation or have to sign a request, because a job can do
+  // neither.
+  const mayAsk = !session.has('yes') && order.as === undefined
+  const needsCommand = mayAsk || keyFileOf(session) !== undefined
+  if (!needsCommand) return finishRecovery(session, (await session.get('backup.recover', order)).job)
+  const { job } = await session.get('backup.restore', order)
+  const end = await follow(session, job, { needsCommand: false })
+  if ('exit' in end) return end.exit
+  const { of: vm, point } = end.job.result
+  return vm === undefined ? finish(session, job) : restore(session, { point }, vm)
+}
+
+/**
+ * Follows a recovery job. Once the VM's host has started its own restore job, it follows that job, which has the
+ * progress and the result.
+ */
+async function finishRecovery(session: Session, job: string): Promise<number> {
+  let shown = job
+  const end = await follow(session, job, {
+    see: ({ result }) => void (shown = result['restoreJob'] ?? job),
+    isOver: () => shown !== job,
+  })
+  return 'exit' in end && shown === job ? end.exit : finish(session, shown)
 }
 
 export function listPoints(
