@@ -13,7 +13,7 @@
  * the store, and the take is in the log. Only the log leads to `taken`. This machine proposes the take, and only for an
  * offer that was made in the log's current generation.
  */
-import { type DiskState, hasImages, without } from '../../protocols/disk-state.ts'
+import { type DiskState, without } from '../../protocols/disk-state.ts'
 import type { DiskWork } from '../../protocols/disk-work.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { spelled } from '../../protocols/wording/phrases.ts'
@@ -25,7 +25,6 @@ import {
   fetchedBytesOf,
   type Message,
   NO_COST,
-  type MoveOptions,
 } from '../../protocols/move/messages.ts'
 
 /**
@@ -42,7 +41,7 @@ export const isForDestination = (message: Message): message is Order => ORDERS.h
 export type Destination = {
   readonly m: string
   readonly vm: string
-  /** The rate limit for this move's downloads. The destination keeps it, because a restarted source does not know it. */
+  /** The rate limit for this move's downloads. */
   readonly bytesPerSecond: number | undefined
   /** The disk images of pre-copy round number `round`. The destination fetches them while the guest runs at the source. */
   seeds: DiskState
@@ -66,22 +65,12 @@ export type Destination = {
     | 'dropped'
   offer: Offer | undefined
   /**
-   * The move's options from the source's first message. The destination keeps them, because a restarted source does not
-   * know them.
-   */
-  readonly wishes: MoveOptions | undefined
-  /**
    * The reason why this host cannot take the guest while it runs, or empty if it can. The caller sets it before each
    * event.
    */
   whyCold?: string | undefined
   /** The number of the migration attempt whose guest memory this host holds. The caller sets it before each event. */
   holds?: number | undefined
-  /**
-   * The disk images on which this host has started a machine that waits for the moving guest's memory. The caller sets
-   * them before each event.
-   */
-  readied?: readonly string[] | undefined
   /** The address at which the waiting machine accepts QEMU's own migration stream. */
   direct?: DirectAddress | undefined
   /** The wall-clock time. The caller sets it before each event. */
@@ -170,7 +159,6 @@ export function startDestination(message: Order, since?: number): Destination {
     round: message.kind === 'seed' ? (message.round ?? 0) : 0,
     base: message.kind === 'seed' && (message.round ?? 0) === 0 ? message.images : [],
     older: [],
-    wishes: message.kind === 'seed' ? message.wishes : undefined,
     phase: 'seeding',
     offer: undefined,
     spent: since === undefined ? NO_COST : { ...NO_COST, since },
@@ -340,11 +328,6 @@ function receive(destination: Destination, message: Message): DestinationEffect[
       // A destination that restarted gets an offer without an earlier `seed` message. The download then reuses the
       // chunks that are stored already.
       if (!READY.has(destination.phase) && !isIdle(destination)) return []
-      if (lacksLastWrites(destination, message))
-        return refuse(
-          destination,
-          'it was offered without its memory, on disks that lack what the guest wrote last',
-        )
       destination.offer = message
       replaceSeeds(destination, message.images)
       destination.seeds = message.images
@@ -355,16 +338,6 @@ function receive(destination: Destination, message: Message): DestinationEffect[
       return [] // The other kinds of message are addressed to the source.
   }
 }
-
-/**
- * Detects an offer of a VM without its memory whose images lack the guest's last writes. A source that was rolled back
- * to the first release makes such an offer. It offers the images that it recorded when it promised not to run the VM
- * again, and those are valid only together with the migration stream.
- */
-const lacksLastWrites = (
-  { readied }: Destination,
-  { images, isFinal }: Message & { kind: 'offer' },
-): boolean => isFinal !== true && readied !== undefined && hasImages(images, readied)
 
 function refuse(destination: Destination, why: string): DestinationEffect[] {
   destination.phase = 'dropped'
@@ -461,8 +434,7 @@ function progress(destination: Destination): DestinationEffect {
 }
 
 function seeded(destination: Destination): DestinationEffect {
-  const { m, round, whyCold, wishes } = destination
-  const live = { ...(whyCold !== undefined && { whyCold }), ...(wishes && { wishes }) }
+  const { m, round, whyCold } = destination
   return {
     kind: 'send',
     message: {
@@ -470,7 +442,7 @@ function seeded(destination: Destination): DestinationEffect {
       m,
       cost: costs(destination),
       round,
-      ...live,
+      ...(whyCold !== undefined && { whyCold }),
       keepsRest: true,
       ...clockOf(destination),
     },
@@ -500,7 +472,6 @@ const running = (destination: Destination): Message => ({
   kind: 'running',
   m: destination.m,
   cost: costs(destination),
-  ...(destination.wishes && { wishes: destination.wishes }),
   ...(destination.began && { began: destination.began }),
   ...clockOf(destination),
 })

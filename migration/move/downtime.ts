@@ -35,8 +35,8 @@ export function compareClocks(
 }
 
 /**
- * Ends the last pause when the destination reports that the guest runs. Older releases do not report since when, so the
- * pause then ends at `nowMs`.
+ * Ends the last pause when the destination reports that the guest runs. If the report does not say since when, the
+ * pause ends at `nowMs`.
  */
 export function endLastPause(
   downtime: Downtime,

@@ -37,8 +37,8 @@ const ROUNDS_MAX = 12
  * A restarted source counts its rounds from the beginning. The destination confirms a number that it knows without
  * comparing the images, so its first answer may be about other images.
  */
-export function renumberRound(source: Source, answered: number | undefined): boolean {
-  if (source.hasLostRounds !== true || source.round === 0 || answered === undefined) return false
+export function renumberRound(source: Source, answered: number): boolean {
+  if (source.hasLostRounds !== true || source.round === 0) return false
   source.hasLostRounds = false
   source.round = answered + 1
   return true
@@ -50,7 +50,7 @@ export function renumberRound(source: Source, answered: number | undefined): boo
  *
  * @returns Whether this was the last round.
  */
-export function endRound(source: Source, round: number | undefined): boolean {
+export function endRound(source: Source, round: number): boolean {
   const bytes = source.cost.wireBytes - source.receivedBytes
   const isShrinking = bytes <= SHRINKING * source.lastRoundBytes
   const roundMs = source.nowMs - (source.roundBeganMs ?? -Infinity)
@@ -60,8 +60,8 @@ export function endRound(source: Source, round: number | undefined): boolean {
   // Round 0 sends the base images, whose size says nothing about how much the guest writes.
   if (source.round > 0) source.lastRoundBytes = bytes
   source.receivedBytes = source.cost.wireBytes
-  source.round = round ?? 0
-  return round === undefined || source.wanted === 'stopped' || isLast || areEnough
+  source.round = round
+  return source.wanted === 'stopped' || isLast || areEnough
 }
 
 /**

@@ -85,11 +85,8 @@ export type Source = Costs &
     engine?: Engine | undefined
     /** The move is withdrawn after this time without progress. */
     readonly timeoutMs: number
-    /**
-     * The options of the move. If an older release began the move, they are undefined until the destination reports
-     * them.
-     */
-    wishes?: MoveOptions | undefined
+    /** The options that the operator gave for the move. */
+    readonly wishes?: MoveOptions | undefined
     /**
      * Whether `wishes.window`, `wishes.after` and the commands in progress allow the cutover at this time. The caller
      * sets it before each event.
@@ -137,11 +134,6 @@ export type Source = Costs &
     isMemorySent: boolean
     /** Whether this process captured `images` after the guest had stopped. */
     isFinal?: boolean | undefined
-    /**
-     * Whether the destination accepts the offer to take over the VM while the last of the guest's memory is still in
-     * flight.
-     */
-    mayOfferEarly?: boolean | undefined
     /**
      * Whether this host allows the memory to go through QEMU's own migration stream. The caller sets it before each
      * event.
@@ -561,9 +553,7 @@ const mayRunHere = (source: Source): boolean =>
  * destination.
  */
 function request(source: Source): SourceEffect[] {
-  const { m, vm, attempt, images, seeds, engine, wishes } = source
-  const round = source.round === 0 ? {} : { round: source.round }
-  const limit = limitOf(source)
+  const { attempt, images, seeds } = source
   switch (source.phase) {
     case 'reserving':
       return [{ kind: 'propose', step: 'reserve' }]
@@ -573,21 +563,7 @@ function request(source: Source): SourceEffect[] {
       return [{ kind: 'propose', step: 'mark' }]
     case 'seeding':
       if (seeds.length === 0) return enter(source, 'updating')
-      return [
-        {
-          kind: 'send',
-          message: {
-            kind: 'seed',
-            m,
-            vm,
-            images: [...seeds],
-            ...limit,
-            ...round,
-            ...(engine && { engine }),
-            ...(wishes && { wishes }),
-          },
-        },
-      ]
+      return [{ kind: 'send', message: seedOf(source) }]
     case 'updating':
       return [{ kind: 'guest', action: 'update' }]
     case 'stopping':
@@ -624,6 +600,12 @@ function request(source: Source): SourceEffect[] {
     default:
       return []
   }
+}
+
+function seedOf(source: Source): Message {
+  const { m, vm, engine, round, seeds } = source
+  const known = { ...limitOf(source), ...(round > 0 && { round }), ...(engine && { engine }) }
+  return { kind: 'seed', m, vm, images: [...seeds], ...known }
 }
 
 /**
@@ -666,8 +648,6 @@ function termsOf(source: Source, images: DiskState): Omit<Message & { kind: 'off
 function offerOf(source: Source): Message {
   const { attempt, images, isMemorySent, isFinal, isInFlight } = source
   const terms = termsOf(source, images)
-  // A hand-over is a separate kind of message, so that a peer of an older release cannot start the VM without its
-  // memory.
   return isMemorySent
     ? { kind: 'hand-over', attempt, ...terms, ...(isInFlight && { isInFlight }) }
     : { kind: 'offer', ...terms, ...(isFinal && { isFinal }) }
@@ -713,13 +693,11 @@ function receive(source: Source, message: Message): SourceEffect[] {
       return []
     case 'seeded':
       noteCost(source, message.cost)
-      if (source.phase !== 'seeding' || (message.round ?? source.round) < source.round) return []
-      source.wishes ??= message.wishes ?? { mode: 'auto' }
+      if (source.phase !== 'seeding' || message.round < source.round) return []
       source.answer = { answered: message.whyCold }
       return decideMode(source) ?? afterRound(source, message.round)
     case 'awaiting':
       if (source.phase !== 'readying' || message.attempt !== source.attempt) return []
-      source.mayOfferEarly = message.acceptsInFlight
       source.direct = message.direct
       return enter(source, 'copying')
     case 'running':
@@ -728,7 +706,6 @@ function receive(source: Source, message: Message): SourceEffect[] {
       endLastPause(source.downtime, message.began, source.nowMs, source.rttMs ?? 0)
       source.isConfirmed = true
       source.hasLostMemory = source.isMemorySent && message.began?.isWoken === false
-      source.wishes ??= message.wishes
       if (source.phase === 'taken') source.phase = 'done'
       return []
     case 'refused':
@@ -760,7 +737,7 @@ function decideMode(source: Source): SourceEffect[] | undefined {
   return refusal && giveUp(source, refusal)
 }
 
-function afterRound(source: Source, round: number | undefined): SourceEffect[] {
+function afterRound(source: Source, round: number): SourceEffect[] {
   if (renumberRound(source, round)) return enter(source, 'seeding')
   return endRound(source, round) ? cutOver(source) : enter(source, 'updating')
 }

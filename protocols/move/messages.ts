@@ -27,18 +27,14 @@ export const PROTOCOL = '/godwit/move/1'
 
 const counter = integer(0, 2 ** 52)
 
-/**
- * The highest rate at which the destination receives data for this move. Without it there is no limit. Older versions
- * ignore it.
- */
+/** The highest rate at which the destination receives data for this move. Without it there is no limit. */
 const bytesPerSecond = optional(number(RATE_BYTES_PER_S_MIN, RATE_BYTES_PER_S_MAX))
 
 /**
  * The number of a pre-copy round, in which the destination fetches the current images of the disks while the guest
- * runs. It is 0 or absent for the images that the disks were created from. A destination that does not echo it, as in
- * the first release, fetches no later rounds.
+ * runs. It is 0 for the images that the disks were created from.
  */
-const round = optional(counter)
+const round = counter
 
 /**
  * The total cost of a move's downloads, which never decreases. `fetchedBytes` is the part of `dedupBytes` that has
@@ -66,8 +62,7 @@ export const NO_COST: Cost = {
 }
 
 /**
- * Returns `fetchedBytes`, which an older destination does not report. For the last disk of a download it follows from
- * the other figures.
+ * Returns `fetchedBytes`. The progress of a single image lacks it, and there it follows from the other figures.
  */
 export const fetchedBytesOf = ({ fetchedBytes, dedupBytes, doneBytes, totalBytes }: Cost): number =>
   fetchedBytes ?? Math.max(0, dedupBytes - (totalBytes - doneBytes))
@@ -100,8 +95,8 @@ const cpu = record({
 
 /**
  * The hypervisor that runs the guest on the source. It is absent if the guest cannot move live. `machine` (QEMU's
- * machine type) and `cpu` describe the running guest, and earlier versions send neither. `cards` lists the features of
- * the guest's NICs that some hosts lack.
+ * machine type) and `cpu` describe the running guest, if its host knows them. `cards` lists the features of the
+ * guest's NICs that some hosts lack.
  */
 export const engine = record({
   driver: clipped(16),
@@ -138,8 +133,7 @@ export type Checks = Of<typeof checks>
 
 const minute = integer(0, 24 * 60)
 /**
- * The options that the operator gave for the move. The source stores them. The destination remembers them for a source
- * of an earlier version, which does not.
+ * The options that the operator gave for the move. The source stores them before it marks the VM as moving.
  *
  *   mode         `auto`: live if both ends support that. `warm`: the guest is paused once its memory has crossed once
  *   after        moves from the same site whose guests change hosts first
@@ -209,31 +203,29 @@ const shape = tagged({
     vm: vmId,
     images: diskState,
     bytesPerSecond,
-    round,
+    round: optional(round),
     engine: optional(engine),
-    wishes: optional(wishes),
   }),
   /** Destination → source: the progress so far. */
   progress: record({
     m: ulid,
     phase: known('fetching', 'seeding', 'preparing', 'taking'),
     cost,
-    /** The destination's work on disks or memory besides downloading. Older versions ignore it. */
+    /** The destination's work on disks or memory besides downloading. */
     work: optional(diskWork),
     /** Why the guest did not start after the move's destination had become the VM's owner. */
     startFailure: optional(clipped(300)),
   }),
   /**
    * Destination → source: all images are fetched and verified. `whyCold` says why the destination cannot take the guest
-   * live. It is empty if it can. `wishes` repeats the options of the first `seed`. `keepsRest` is always set, because
-   * without it a source of release 0.3.0 moves no guest that is paused or off.
+   * live. It is empty if it can. `keepsRest` is always set, because without it a source of release 0.3.0 moves no
+   * guest that is paused or off.
    */
   seeded: record({
     m: ulid,
     cost,
     round,
     whyCold: optional(clipped(300)),
-    wishes: optional(wishes),
     keepsRest: optional(boolean),
     wallMs,
   }),
@@ -243,8 +235,8 @@ const shape = tagged({
    */
   'make-ready': record({ ...terms, attempt, mayBeDirect: optional(boolean) }),
   /**
-   * Destination → source: the machine waits for the guest's memory. `acceptsInFlight` means that the destination
-   * understands `isInFlight` of `hand-over`.
+   * Destination → source: the machine waits for the guest's memory. `acceptsInFlight` is always set, because without it
+   * a source of release 0.3.0 does not use `isInFlight` of `hand-over`.
    */
   awaiting: record({
     m: ulid,
@@ -257,7 +249,7 @@ const shape = tagged({
    * Source → destination: the guest is stopped, the source's promise never to run it again is on disk, and these are
    * the guest's disks. Only a committed cancellation of the move undoes the offer. Repeated until the outcome is known.
    * `isFinal` means that the images were captured after the guest stopped, even if a `make-ready` has named the same
-   * ones.
+   * ones. Only a destination of release 0.3.0 reads it, and refuses such images without it.
    */
   offer: record({ ...terms, isFinal: optional(boolean) }),
   /**
@@ -266,11 +258,8 @@ const shape = tagged({
    * message, and the destination takes over the VM once it has arrived.
    */
   'hand-over': record({ ...terms, attempt, isInFlight: optional(boolean) }),
-  /**
-   * Destination → source: the guest runs on the destination, or is placed there if it is to stay stopped. `wishes`
-   * repeats the move's options, as in the `seeded` message.
-   */
-  running: record({ m: ulid, cost, wishes: optional(wishes), began: optional(began), wallMs }),
+  /** Destination → source: the guest runs on the destination, or is placed there if it is to stay stopped. */
+  running: record({ m: ulid, cost, began: optional(began), wallMs }),
   /**
    * Destination → source: the move is impossible. The source cancels it in the log of the group that decides the move.
    * `mayRepeat` means that an immediate retry may succeed.

@@ -24,7 +24,7 @@ import { specOf } from '../../vm/spec/stored-spec.ts'
 import { forModel } from './host/cpu-model-checks.ts'
 import { whyCold } from './host/live-checks.ts'
 import type { Addresses } from '../../drivers/network/bridge-subnets.ts'
-import { noHostFor, refusedMove, whyPinned } from './host/remedies.ts'
+import { noHostFor, refusedMove } from './host/remedies.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { catchUpIfDraining } from '../placement/drained.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
@@ -50,8 +50,6 @@ export const DESTINATION_CHECKS = {
     // A member of the VM's `together` group counts as a follower, also if its own step came earlier.
     const earlier = params.earlier?.filter(({ id }) => id !== vm && !followers.some((each) => each.id === id))
     const state = siteAfter(site.state, earlier)
-    // The destination refuses a pinned VM too, because a source of an older release does not check for pinning.
-    refuseIf(whyPinned(params))
     refuseIf(site.lacks(levelOfSpec(specOf(params))))
     refuseIf(whyNotBrought(state, vm, params))
     refuseIf(groupOverQuota({ level: site.level, state }, params))

@@ -46,9 +46,9 @@ const offer: SourceEffect = {
     images,
   },
 }
-const seeded = (round?: number): SourceEvent => ({
+const seeded = (round: number): SourceEvent => ({
   kind: 'message',
-  message: { kind: 'seeded', m: M, cost, ...(round !== undefined && { round }) },
+  message: { kind: 'seeded', m: M, cost, round },
 })
 const update: SourceEffect = { kind: 'guest', action: 'update' }
 const stop: SourceEffect = { kind: 'guest', action: 'stop' }
@@ -98,7 +98,6 @@ const rules: [
     [cancel],
   ],
   ['seeds again on a tick', 'seeding', { kind: 'tick' }, 'seeding', [seed]],
-  ['stops the guest once a destination without rounds is seeded', 'seeding', seeded(), 'stopping', [stop]],
   ['captures the running guest once the destination is seeded', 'seeding', seeded(0), 'updating', [update]],
   [
     'stops a guest that has written nothing',
@@ -124,7 +123,7 @@ const rules: [
   [
     'ignores another move',
     'seeding',
-    { kind: 'message', message: { kind: 'seeded', m: M.replace('J', 'K'), cost } },
+    { kind: 'message', message: { kind: 'seeded', m: M.replace('J', 'K'), cost, round: 0 } },
     'seeding',
     [],
   ],
@@ -319,8 +318,8 @@ test('progress never decreases', (t) => {
 })
 
 test('the standstill is counted from the stop to the guest seen running', (t) => {
-  const source: Source = { ...startSource(terms), phase: 'seeding', nowMs: 100 }
-  stepSource(source, seeded())
+  const source: Source = { ...startSource(terms), phase: 'updating', nowMs: 100 }
+  t.deepEqual(stepSource(source, { kind: 'captured', images: base }), [stop])
   source.phase = 'offering'
   source.nowMs = 700
   stepSource(source, taken)

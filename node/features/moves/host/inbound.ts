@@ -139,7 +139,6 @@ export class Inbound {
     const arrived = vms.moving.arrived(destination.vm)
     const isOfThis = arrived !== undefined && moveOfAttempt(arrived) === destination.m
     destination.holds = isOfThis ? numberOfAttempt(arrived) : undefined
-    destination.readied = vms.moving.arrivalOf(destination.vm, destination.m)?.readied
     destination.work = this.#deps.drivers.workOn(destination.vm)
     destination.wallMs = Math.round(this.#deps.clock.wallMs())
     const refusal = event.kind === 'message' || event.kind === 'prepared' ? this.#refusal() : undefined
@@ -169,7 +168,7 @@ export class Inbound {
     const spec = 'spec' in message ? message.spec : logged
     if (spec) vms.moving.announce(vm, spec)
     if (message.kind !== 'seed' || message.engine === undefined) return
-    // The CPU model is taken from the spec, because a source of an older release does not report the guest's CPU.
+    // The spec's CPU model decides if the source does not know the guest's CPU yet.
     const { arch, cpuModel } = spec ? specOf({ spec }) : {}
     this.#cards = message.engine.cards
     this.destination.whyCold = whyCold(message.engine, drivers.of(vm).transfer?.platform(arch), cpuModel)

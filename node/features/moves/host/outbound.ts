@@ -402,13 +402,13 @@ export class Outbound {
   }
 
   #sendMemory(): void {
-    const { m, vm, name, attempt, direct, mayOfferEarly, seeds, wishes } = this.source
+    const { m, vm, name, attempt, direct, seeds, wishes } = this.source
     const images = imagesOf(seeds)
     const acknowledged: Done<void> = (outcome) =>
       this.feed(outcome.ok ? { kind: 'memory-acknowledged' } : { kind: 'failed', failure: outcome.failure })
     // A move with a downtime limit does not offer the VM to the destination before the last data is confirmed. Only a
     // guest that has not been offered can resume here at once when its pause exceeds the limit.
-    const early = mayOfferEarly === true && wishes?.pauseMsMax === undefined && { acknowledged }
+    const early = wishes?.pauseMsMax === undefined && { acknowledged }
     const paused = (pausedMs: number): void => this.feed({ kind: 'paused', pausedMs })
     const order = {
       m: attemptName(m, attempt),

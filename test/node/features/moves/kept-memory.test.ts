@@ -73,34 +73,6 @@ test('a move says that its guest has crashed at the source meanwhile, and the ne
   t.is(mesh.job('bb-1', back)?.result['crashed'], undefined)
 })
 
-// The first release does not know `attempt`, so it offers the images of the last round as if the guest had been shut down.
-for (const isRestarted of [false, true])
-  test(`a plain offer after the memory was carried is refused${isRestarted ? ', also after a restart of the destination' : ''}`, (t) => {
-    const mesh = new Mesh()
-    const id = mesh.running('web', 'aa-2')
-    const source = mesh.host('aa-2')
-    const job = begin(mesh, 'aa-2', 'bb-1')
-    mesh.phaseIs('aa-2', job, 'promising')
-    mesh.cluster.network.cutOneWay(source.terms.id, mesh.host('bb-1').terms.id)
-    mesh.phaseIs('aa-2', job, 'offering')
-    const counted = source.hypervisor.host.logs.get(id)?.at(-1)?.to ?? 0
-    source.kill()
-    if (isRestarted) mesh.host('bb-1').cutPower()
-    mesh.run(1_000)
-    mesh.cluster.network.heal()
-    if (isRestarted) mesh.host('bb-1').start()
-    source.start()
-    const { vms } = mesh.context('aa-2')
-    const promiseOf = vms.promiseOf.bind(vms)
-    vms.promiseOf = (vm) => {
-      const { attempt: _, ...known } = promiseOf(vm) ?? {}
-      return promiseOf(vm) && (known as ReturnType<typeof promiseOf>)
-    }
-    mesh.until('it runs', () => mesh.guests().length > 0, 60_000)
-    t.deepEqual(mesh.whereRuns(id), ['aa-2'])
-    t.true((mesh.guests()[0]?.count ?? 0) >= counted)
-  })
-
 test('a destination that has missed the cancel of a move does not take a later move to another site for its own', (t) => {
   const mesh = new Mesh()
   const id = mesh.running('web', 'aa-1')
