@@ -8,7 +8,6 @@ import type { Feature } from '../../toolkit/feature.ts'
 import { FLEET_HOST_WORK } from './host-work.ts'
 import { OWN_UPGRADE } from './own-upgrade.ts'
 import { FLEET_PUBLISHING } from './publish.ts'
-import { REVISION_UPLOADS } from './revisions.ts'
 import { ROLLOUTS } from './rollout-leader.ts'
 import { ROLLOUT_HANDLERS } from './rollouts.ts'
 import { DELETED_FLEETS } from './site-deletion.ts'
@@ -24,5 +23,5 @@ export const FEATURE = {
     ...FLEET_ORDERS,
     ...OWN_UPGRADE,
   },
-  loops: [ROLLOUTS, FLEET_STEPS, DELETED_FLEETS, REVISION_UPLOADS],
+  loops: [ROLLOUTS, FLEET_STEPS, DELETED_FLEETS],
 } satisfies Feature<Context>

@@ -4,11 +4,10 @@
  *   upload parts ─▶ join them ─▶ this peer fetches the images ─▶ two more hosts do ─▶ commit
  */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
-import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { REVISION_HOLDERS, HOLDERS_TRIED_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { fleetNamed } from '../../state/fleets/mesh-fleets.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
@@ -20,15 +19,13 @@ import { chooseHolders } from '../images/holder-choice.ts'
 import { holdersOf } from '../images/pull.ts'
 import { searchImage } from '../images/search.ts'
 import { storeBytes } from '../points/host/attachments.ts'
-import { keepAt, keptRevision, PROGRESS_MS } from './revision-copies.ts'
-import { revisionsOf } from './revisions.ts'
+import { keepAt, keptRevision } from './revision-copies.ts'
+import { revisionsOf, TOO_MANY_UPLOADS } from './revisions.ts'
 import type { Revision } from './rules/revision.ts'
 import type { Context, Handlers } from './context.ts'
 import { isOfHosts, UNSIGNED } from './rules/host-terms.ts'
 
 type Kept = Answer<'fleet.keep'>
-
-const BUSY: Failure = { code: 'RATE_LIMITED', what: 'new revisions', retryAfterMs: 300_000 }
 
 export const FLEET_PUBLISHING = {
   *'fleet.upload'(context, { params: { after, part } }) {
@@ -48,7 +45,9 @@ export const FLEET_PUBLISHING = {
     const parts: Uint8Array[] = []
     for (const file of after) parts.push(yield* revisions.bytes({ file, keepers: [] }))
     const stored = yield* storeBytes(context.ports, Buffer.concat([...parts, last]))
-    return stored && revisions.protect(stored) ? stored : refuse(BUSY)
+    if (stored === undefined) refuse(TOO_MANY_UPLOADS)
+    revisions.protect(stored)
+    return stored
   },
 
   *'fleet.publish'(context, { params }) {
@@ -66,7 +65,8 @@ export const FLEET_PUBLISHING = {
     return yield* publish(context, params, revision)
   },
 
-  'fleet.keep': (context, { params: { file, from } }) => keep(context, file, [from], false),
+  'fleet.keep': (context, { params: { file, from } }) =>
+    revisionsOf(context).keep({ file, keepers: [from] }, false),
 } satisfies Handlers
 
 /**
@@ -150,7 +150,9 @@ function* publish(
  * revisions.
  */
 function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revision): Routine<Kept> {
-  if (revisionsOf(context).protect(file)?.download !== undefined) return yield* keep(context, file, [], true)
+  const revisions = revisionsOf(context)
+  if (revisions.isDownloading(file)) return yield* revisions.keep({ file, keepers: [] }, true)
+  revisions.protect(file)
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
   const holders = yield* parallel(Object.entries(images), function* ([name, { image }]) {
     const earlierHolders = earlier.findLast((each) => each.images.includes(image))?.keepers ?? []
@@ -158,21 +160,5 @@ function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revisio
     const named = yield* attempt(searchImage(context, `${site}${image}`))
     return [...(named.ok ? holdersOf(context, named.value.site) : []), ...earlierHolders]
   })
-  return yield* keep(context, file, [...new Set(holders.flat())], true)
-}
-
-function* keep(context: Context, file: DiskImage, from: PeerId[], isOwn: boolean): Routine<Kept> {
-  const revisions = revisionsOf(context)
-  const upload = revisions.protect(file) ?? refuse(BUSY)
-  revisions.keep(upload, { file, keepers: from }, isOwn)
-  const end = yield* poll(PROGRESS_MS, () => upload.end)
-  const { doneBytes, images } = upload
-  if (end === undefined) return { isKept: false, doneBytes }
-  if (end.ok && (yield* context.retention.remoteCopies.holdsAll(images))) return { isKept: true, doneBytes }
-  // The next request starts a new download, which also repairs a copy that has lost chunks.
-  if (upload.end === end) {
-    delete upload.end
-    delete upload.download
-  }
-  return end.ok ? { isKept: false, doneBytes } : refuse(end.failure)
+  return yield* revisions.keep({ file, keepers: [...new Set(holders.flat())] }, true)
 }

@@ -14,8 +14,6 @@ import { revisionsOf } from './revisions.ts'
 import type { Revision } from './rules/revision.ts'
 import type { Context } from './context.ts'
 
-/** A host answers a request to keep images when it has fetched them all, or after this time. */
-export const PROGRESS_MS = 1_000
 /** The timeout of a request to keep images allows for a dial over a link that the download fills. */
 export const KEEP_MS = 10_000
 

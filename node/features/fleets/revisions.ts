@@ -5,16 +5,19 @@
  * A revision's *holders* (`keepers` in the log) also keep its images. They fetch the images before the revision is
  * committed, so until then the revision counts as an *upload*, which protects the images from deletion.
  */
+import type { Timer } from '../../../protocols/clock.ts'
 import type { DiskImage } from '../../../protocols/disk-state.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { FLEETS_MAX, REVISION_BYTES_MAX } from '../../../protocols/limits.ts'
 import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import { attempt, Branch, type Routine, type Runner, waitFor } from '../../base/routine.ts'
+import { attempt, Branch, cancellable, type Routine, type Runner, waitFor } from '../../base/routine.ts'
 import type { Ports } from '../../ports.ts'
+import type { Answer } from '../../rpc/operations.ts'
 import { fleetsOf, type ListedRevision, stableOf } from '../../state/fleets/mesh-fleets.ts'
 import { memory } from '../../toolkit/feature.ts'
-import type { Loop } from '../../toolkit/loops.ts'
+import { FollowedWork } from '../../toolkit/followed-work.ts'
 import { readBytes } from '../points/host/attachments.ts'
 import type { Context } from './context.ts'
 import { withInstalledChunks } from './installed-chunks.ts'
@@ -24,13 +27,8 @@ import type { Revision } from './rules/revision.ts'
 import { refusesUnsigned } from './rules/signed.ts'
 
 type Located = Pick<ListedRevision, 'file'> & { readonly keepers: readonly PeerId[] }
-type Upload = {
-  untilMs: number
-  images: ImageId[]
-  doneBytes: number
-  end?: Outcome<unknown>
-  download?: { cancel(): void }
-}
+/** An unpublished file. `isRevision` is set once its images are requested; until then it may be a part of a revision. */
+type Upload = { images: ImageId[]; doneBytes: number; isRevision?: true; expiry?: Timer }
 
 /**
  * How long an unpublished revision is kept after the publishing command's last request. The command repeats its request
@@ -42,18 +40,17 @@ const UPLOAD_MS = 300_000
  * parts, and `apply` publishes one fleet after another.
  */
 const UPLOADS_MAX = 16 * FLEETS_MAX
+export const TOO_MANY_UPLOADS: Failure = {
+  code: 'RATE_LIMITED',
+  what: 'new revisions',
+  retryAfterMs: UPLOAD_MS,
+}
+/** A host answers a request to keep images when it has fetched them all, or after this time. */
+export const PROGRESS_MS = 1_000
 /** The delay before a failed download of a revision is retried. */
 const RETRY_MS = 3_000
 
 export const revisionsOf = memory((context: Context) => new Revisions(context))
-
-export const REVISION_UPLOADS: Loop<Context> = {
-  name: 'revision-uploads',
-  on: 'every-peer',
-  due: (context) => revisionsOf(context).hasUploads,
-  delayMs: UPLOAD_MS,
-  run: (context) => revisionsOf(context).endUploads(),
-}
 
 class Revisions {
   readonly #context: Context
@@ -61,17 +58,16 @@ class Revisions {
   readonly #cache = new Map<ImageId, Outcome<RevisionFile>>()
   readonly #loading = new Map<ImageId, Branch<RevisionFile>>()
   readonly #uploads = new Map<ImageId, Upload>()
+  readonly #downloads: FollowedWork<true>
 
   constructor(context: Context) {
     this.#context = context
     this.#runner = context.bugs.runner('the download of a revision')
+    const bounds = { waitMs: PROGRESS_MS, freshMs: Infinity, max: UPLOADS_MAX }
+    this.#downloads = new FollowedWork(context.ports.clock, this.#runner, bounds)
     context.retention.register(() => [
       { kind: 'use', images: [...this.#uploads.values()].flatMap(({ images }) => images) },
     ])
-  }
-
-  get hasUploads(): boolean {
-    return this.#uploads.size > 0
   }
 
   /**
@@ -140,38 +136,46 @@ class Revisions {
     return this.#uploads.has(image)
   }
 
-  /** Keeps a file on this peer for another UPLOAD_MS. Returns undefined if too many files are protected. */
-  protect({ image }: DiskImage): Upload | undefined {
-    if (!this.#uploads.has(image) && this.#uploads.size >= UPLOADS_MAX) return undefined
-    const upload = this.#uploads.get(image) ?? { untilMs: 0, images: [image], doneBytes: 0 }
-    upload.untilMs = this.#context.ports.clock.nowMs() + UPLOAD_MS
+  isDownloading({ image }: DiskImage): boolean {
+    return this.#downloads.subjectOf(image) !== undefined
+  }
+
+  /** Keeps a file on this peer for another UPLOAD_MS. Refuses if too many files are protected. */
+  protect({ image }: DiskImage): Upload {
+    if (!this.#uploads.has(image) && this.#uploads.size >= UPLOADS_MAX) refuse(TOO_MANY_UPLOADS)
+    const upload = this.#uploads.get(image) ?? { images: [image], doneBytes: 0 }
+    upload.expiry?.cancel()
+    upload.expiry = this.#runner.after(UPLOAD_MS, () => this.#endUpload(image, upload))
     this.#uploads.set(image, upload)
     return upload
   }
 
-  /**
-   * Starts to fetch a fleet's revision with its images, unless that has begun. Once the caller has cleared a failure
-   * from `upload`, the next call starts again.
-   */
-  keep(upload: Upload, located: Located, isOwn: boolean): void {
-    if (upload.download !== undefined) return
-    upload.download = { cancel: () => {} }
-    this.#runner.run(this.#fetchImages(upload, located, isOwn), (end) => (upload.end = end))
+  /** Fetches an unpublished revision with its images. The caller repeats the call until the answer is `isKept`. */
+  *keep(located: Located, isOwn: boolean): Routine<Answer<'fleet.keep'>> {
+    const { image } = located.file
+    const upload = this.protect(located.file)
+    upload.isRevision = true
+    const hasEnded = yield* this.#downloads.follow(image, image, (signal) =>
+      this.#fetchImages(upload, located, isOwn, signal),
+    )
+    const isKept = hasEnded === true && (yield* this.#context.retention.remoteCopies.holdsAll(upload.images))
+    // The next request repairs images that have lost chunks since their download.
+    if (hasEnded && !isKept) this.#downloads.forget(image)
+    return { isKept, doneBytes: upload.doneBytes }
   }
 
-  *#fetchImages(upload: Upload, located: Located, isOwn: boolean): Routine {
+  *#fetchImages(upload: Upload, located: Located, isOwn: boolean, signal: AbortSignal): Routine<true> {
     const read = yield* this.load(located)
     const revision = isOwn ? read.revision : this.#trusted(read)
     const images = [located.file, ...Object.values(revision.images)]
     upload.images = images.map(({ image }) => image)
     const wanted = { images, holders: this.holders(located) }
-    const download = (): Routine<unknown> =>
-      waitFor((done) => {
-        upload.download = this.#context.pull(wanted, ({ doneBytes }) => (upload.doneBytes = doneBytes), done)
-      })
+    const download = cancellable(signal, (done) =>
+      this.#context.pull(wanted, ({ doneBytes }) => (upload.doneBytes = doneBytes), done),
+    )
     const isRelease = isOfHosts(revision) && images.length > 1
-    if (isRelease && !isOwn) yield* withInstalledChunks(this.#context, download())
-    else yield* download()
+    yield* isRelease && !isOwn ? withInstalledChunks(this.#context, download) : download
+    return true
   }
 
   #trusted({ revision, signature }: RevisionFile): Revision {
@@ -207,16 +211,12 @@ class Revisions {
     if (!read.ok) this.#runner.after(RETRY_MS, () => this.#cache.delete(image))
   }
 
-  endUploads(): void {
-    const { ports, retention } = this.#context
-    for (const [image, { download, end, untilMs }] of this.#uploads) {
-      if (untilMs > ports.clock.nowMs()) continue
-      this.#uploads.delete(image)
-      if (end === undefined) download?.cancel()
-      // Only the uploaded parts of a fleet's revision are discarded at once. A complete revision may already be in the
-      // mesh's log without this peer knowing.
-      if (download === undefined) retention.discard([image])
-    }
+  #endUpload(image: ImageId, { isRevision }: Upload): void {
+    this.#uploads.delete(image)
+    this.#downloads.forget(image)
+    // Only the uploaded parts of a fleet's revision are discarded at once. A complete revision may already be in the
+    // mesh's log without this peer knowing.
+    if (!isRevision) this.#context.retention.discard([image])
   }
 }
 

@@ -14,7 +14,7 @@ import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { connectedOf } from '../../toolkit/lookup.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { isClosed } from '../../toolkit/relations.ts'
-import { PROGRESS_MS } from '../fleets/revision-copies.ts'
+import { PROGRESS_MS } from '../fleets/revisions.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The time after the leader's last request at which a download is given up, and no longer protects its image. */
