@@ -211,10 +211,10 @@ export class Groups {
         const { name, state } = this.agreement.mesh
         return group === name && admittedBySite(state.peers).size > 1
       },
-      knownOutside: (group) => {
+      knownOutside: (group, unanswered) => {
         const isMesh = group === this.agreement.mesh.name
         const others = isMesh ? [...this.#levelsOfSleepers(), ...this.#levelsOfSites()] : []
-        return Math.min(this.voters.knownOutside(group), ...others)
+        return Math.min(this.voters.knownOutside(group, unanswered), ...others)
       },
       surveyedLevel: (group, peer) => this.voters.surveyedLevel(group, peer),
       mayVote: (from, group, generation) => {

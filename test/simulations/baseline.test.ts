@@ -5,8 +5,11 @@
 import test from 'ava'
 import { BASELINE_LEVEL, FEATURE_LEVEL } from '../../protocols/features.ts'
 import { BASELINE_SILENCE_MS } from '../../protocols/limits.ts'
-import { must, type Outcome } from '../../protocols/outcome.ts'
+import { failed, must, type Outcome } from '../../protocols/outcome.ts'
+import { membersOf } from '../../protocols/raft/configuration.ts'
 import { envelopeCommand } from '../../protocols/raft/envelope.ts'
+import { peerOf } from '../../protocols/raft/member.ts'
+import { PROTOCOL as ROLES } from '../../protocols/roles/messages.ts'
 import type { GroupName } from '../../simulator/cluster.ts'
 import { decodeToken } from '../../protocols/join/token.ts'
 import { specNamed } from '../../simulator/operators.ts'
@@ -133,6 +136,29 @@ test('a learner whose heartbeats come back too late does not block the baseline'
   mesh.run(30_000)
   t.is(site.level, OLD_LEVEL)
   mesh.until('the baseline', () => site.level === BASELINE_LEVEL, PASS_OVER_MS)
+})
+
+test('a peer outside the group that never answers the survey only delays the baseline', (t) => {
+  const mesh = new OldMesh({ aa: 8 })
+  const names = mesh.cluster.hosts.map(({ terms }) => terms.name)
+  const members = membersOf(mesh.context('aa-1').agreement.mesh.status().configuration).map(peerOf)
+  const mute = mesh.cluster.hosts.find(({ terms }) => !members.includes(terms.id))!.terms.id
+  for (const name of names) mesh.host(name).kill()
+  for (const name of names) {
+    mesh.host(name).levelMax = undefined
+    mesh.host(name).start()
+    const { transport } = mesh.context(name).ports
+    const request = transport.request.bind(transport)
+    transport.request = (to, protocol, frame, afterMs, done) =>
+      to === mute && protocol === ROLES
+        ? void mesh.world.after(afterMs, () => done(failed({ code: 'TIMEOUT', what: protocol, afterMs })))
+        : request(to, protocol, frame, afterMs, done)
+  }
+  mesh.run(BASELINE_SILENCE_MS / 2)
+  t.is(mesh.level('aa-1', 'mesh'), OLD_LEVEL)
+  mesh.until('the baseline', () => mesh.level('aa-1', 'mesh') === BASELINE_LEVEL, PASS_OVER_MS)
+  mesh.run(60_000)
+  t.is(mesh.level('aa-1', 'mesh'), BASELINE_LEVEL, 'later levels wait for its answer')
 })
 
 test('a standby takes a VM over below the baseline', async (t) => {

@@ -10,8 +10,7 @@
 import type { Clock } from '../../../protocols/clock.ts'
 import { answerOf } from '../../../protocols/codec.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { BASELINE_LEVEL } from '../../../protocols/features.ts'
-import { BASELINE_SILENCE_MS, REQUEST_MS } from '../../../protocols/limits.ts'
+import { REQUEST_MS } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { isVoter, membersOf } from '../../../protocols/raft/configuration.ts'
 import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
@@ -126,9 +125,12 @@ export class VoterSelection {
     this.#selections.delete(group)
   }
 
-  /** On the leader, returns the newest feature level that all reachable non-members know, or 0 until each has answered. */
-  knownOutside(group: string): number {
-    return this.#selections.get(group)?.knownOutside() ?? 0
+  /**
+   * On the leader, returns the newest feature level that all reachable non-members know. A peer that has not answered
+   * counts as knowing the level `unanswered`.
+   */
+  knownOutside(group: string, unanswered: number): number {
+    return this.#selections.get(group)?.knownOutside(unanswered) ?? 0
   }
 
   surveyedLevel(group: string, peer: PeerId): number | undefined {
@@ -163,7 +165,6 @@ class GroupSelection {
    * group.
    */
   #roles: Roles | undefined
-  #ledSinceMs: number | undefined
   /** The members that have announced their stop, with the times of the first and the latest announcement. */
   readonly #leaving = new Map<MemberId, { readonly sinceMs: number; readonly lastMs: number }>()
   readonly #startedMs: number
@@ -245,7 +246,6 @@ class GroupSelection {
     // All hosts of a site are members of its group, at least as learners. In the mesh's group only candidates are
     // members (node/cluster/raft/log-followers.ts).
     this.#roles ??= newRoles(this.#kind, this.#kind === 'site', nowMs)
-    this.#ledSinceMs ??= nowMs
     this.#survey.update(nowMs)
     const { configuration: members } = this.group.status()
     if (members.votersOutgoing.length > 0) this.#updateSoon(JOINT_UPDATE_MS)
@@ -254,10 +254,7 @@ class GroupSelection {
     for (const effect of step(this.#roles, look)) this.#perform(this.#roles, effect)
   }
 
-  knownOutside(): number {
-    // A peer that never answers must not keep the group below the baseline, where most proposals are held.
-    const ledMs = this.#ports.clock.nowMs() - (this.#ledSinceMs ?? Infinity)
-    const unanswered = ledMs >= BASELINE_SILENCE_MS ? BASELINE_LEVEL : 0
+  knownOutside(unanswered: number): number {
     return Math.min(...this.#survey.spares().map((peer) => this.surveyedLevel(peer) ?? unanswered))
   }
 
@@ -361,7 +358,6 @@ class GroupSelection {
   #forget(): void {
     this.#planned = undefined
     this.#roles = undefined
-    this.#ledSinceMs = undefined
     this.#survey.clear()
     this.#leaving.clear()
   }

@@ -63,9 +63,9 @@ export type Dependencies = {
   followedMs(group: string): number
   /**
    * On the leader, returns the newest feature level known to all reachable peers that follow the log without being
-   * members.
+   * members. A peer that has not answered counts as knowing the level `unanswered`.
    */
-  knownOutside(group: string): number
+  knownOutside(group: string, unanswered: number): number
   /** Returns the feature level in a peer's last answer to the survey of voters. Only the leader knows it. */
   surveyedLevel?(group: string, peer: PeerId): number | undefined
   /** On the leader, returns whether heartbeats may slow down while the group is idle. */
@@ -159,7 +159,8 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#featureLevel = new GroupFeatureLevel(
       this,
       this.offered,
-      () => deps.knownOutside(this.name),
+      // A peer that never answers must not keep the group below the baseline, where most proposals are held.
+      () => deps.knownOutside(this.name, this.#hasWaitedForReports ? BASELINE_LEVEL : 0),
       (member) => this.#isExcused(member),
     )
     this.#session = new ClientSession(this, clock, (asked, timeoutMs, done) =>
@@ -214,15 +215,20 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   }
 
   /**
-   * Returns whether the baseline need not wait for a member's report. Silence counts only since this peer's election,
-   * because followers do not hear each other. A distant learner is not silent, but its reports come too late to count
-   * (protocols/raft/replication.ts), so its answer to the survey of voters stands in for them.
+   * Returns whether the baseline need not wait for a member's report. A distant learner is not silent, but its
+   * reports come too late to count (protocols/raft/replication.ts), so its answer to the survey of voters stands in
+   * for them.
    */
   #isExcused(member: MemberId): boolean {
-    if (this.#ports.clock.nowMs() - this.#electedMs < BASELINE_SILENCE_MS) return false
+    if (!this.#hasWaitedForReports) return false
     const peer = peerOf(member)
     if ((this.contact.sinceMs(peer) ?? Infinity) >= BASELINE_SILENCE_MS) return true
     return (this.#deps.surveyedLevel?.(this.name, peer) ?? 0) >= BASELINE_LEVEL
+  }
+
+  /** The silence of other peers counts only since this peer's election, because followers do not hear each other. */
+  get #hasWaitedForReports(): boolean {
+    return this.#ports.clock.nowMs() - this.#electedMs >= BASELINE_SILENCE_MS
   }
 
   /** Opens the client session in advance, for a command that will follow soon. */
