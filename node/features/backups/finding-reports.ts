@@ -1,6 +1,6 @@
 /** Records how jobs on backups end, and brings what they have found to the hosts of their VMs (findings.ts). */
 import { describeFailure } from '../../../protocols/errors.ts'
-import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import type { VmId } from '../../../protocols/ids.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import type { BackupFinding } from '../../../storage/backup-findings.ts'
 import { attempt, poll, type Routine } from '../../base/routine.ts'
@@ -44,21 +44,11 @@ export const FINDING_REPORTS = {
   *'backup.findings'(context, call) {
     const { findings, owner } = call.params
     const { id } = yield* atHost(context, call)
-    hearFindings(context, id, owner, findings)
+    const via = fullName(context.agreement.mesh.state, owner)
+    if (via !== undefined) context.findings.hear(id, owner, via, findings)
     return {}
   },
 } satisfies Handlers
-
-/** Takes all that the peer `owner` has found about a VM of this host. */
-export function hearFindings(
-  { agreement, findings }: Context,
-  vm: VmId,
-  owner: PeerId,
-  found: readonly BackupFinding[],
-): void {
-  const via = fullName(agreement.mesh.state, owner)
-  if (via !== undefined) findings.hear(vm, owner, via, found)
-}
 
 /** The loop with which a peer tells the hosts of VMs what its jobs have found. */
 export const TELLING_FINDINGS: Loop<Context> = {

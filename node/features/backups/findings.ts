@@ -24,6 +24,10 @@ import { BACKUP_FINDINGS_MAX, FINDING_VMS_MAX } from '../../../protocols/limits.
 /** The kinds of findings that are faults of a VM's backups, the gravest first. */
 const FAULTS = ['verify', 'drill', 'backup'] as const
 
+/** Returns whether a verification or a drill has failed for the backups in a repository. */
+export const speakAgainst = (findings: readonly BackupFinding[], place: string): boolean =>
+  findings.some(({ kind, to }) => to === place && (kind === 'verify' || kind === 'drill'))
+
 export class BackupFindings {
   readonly #store: Pick<Store, 'recovered' | 'write'>
   /** The findings of this peer's jobs. An empty list has yet to reach the VM's host. */
@@ -112,9 +116,9 @@ export class BackupFindings {
     }
   }
 
-  /** Whether a verification or a drill has failed for the backups of a VM of this host in a repository. */
+  /** Whether a finding speaks against the backups of a VM of this host in a repository. */
   doubts(vm: VmId, place: string): boolean {
-    return this.#about(vm).some(({ kind, to }) => to === place && (kind === 'verify' || kind === 'drill'))
+    return speakAgainst(this.#about(vm), place)
   }
 
   #about(vm: VmId): (BackupFinding & { readonly via: string })[] {

@@ -27,7 +27,7 @@ import { startVmJob, taskOf } from './backup-jobs.ts'
 import { type DueTurn, msOf } from './backup-turns.ts'
 import { capture, describeBackup, predecessors, write } from './create.ts'
 import { drill } from './drill.ts'
-import { hearFindings } from './finding-reports.ts'
+import { speakAgainst } from './findings.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -74,9 +74,7 @@ function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answe
     const why = 'a rule has it write backups'
     yield* spawn(askHere(context, 'peer.wake', { name: id, why, dryRun: false }))
   }
-  const answer = yield* ask(context, id, 'backup.tend', { name: vm, rule })
-  hearFindings(context, vm, id, answer.findings ?? [])
-  return answer
+  return yield* ask(context, id, 'backup.tend', { name: vm, rule })
 }
 
 export const BACKUP_SCHEDULE = {
@@ -84,10 +82,10 @@ export const BACKUP_SCHEDULE = {
   'backup.tend'(context, { params: { name: vm, rule } }) {
     // This call throws on a peer without backup support, before anything is queued.
     repositoryAt(context, rule.to)
-    const whys = context.backupTurns.request(vm, rule)
+    const { newestMs, ...whys } = context.backupTurns.request(vm, rule)
     context.loops.wake(SCHEDULED_BACKUPS.name)
-    const findings = [...context.findings.of(vm)]
-    return { ...whys, ...(findings.length > 0 && { findings }) }
+    // A host that has just restarted lacks the findings, and would count a backup that they speak against.
+    return speakAgainst(context.findings.of(vm), rule.to) ? whys : { ...whys, newestMs }
   },
 
   *'backup.exists'(context, { params: { name: vm, rule } }) {

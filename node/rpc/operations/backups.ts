@@ -186,8 +186,6 @@ export const BACKUP_QUESTIONS = {
       drill: z.string().max(2_000),
       isPending: z.boolean().optional(),
       newestMs: z.int().min(0).optional(),
-      // The findings come with `newestMs`, so that a restarted host never counts a backup that they speak against.
-      findings: shaped(backupFindings).optional(),
     }),
     askers: 'mesh',
   },
