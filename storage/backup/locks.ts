@@ -8,6 +8,7 @@
  * is still there, every later sweep sees that record.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { turns } from '../files/system/turns.ts'
 import { isFolder, type Listed, type Objects, unusable } from './objects.ts'
 import { randomName } from './repository.ts'
 
@@ -88,12 +89,7 @@ async function take(
   }
   let own = await write()
   let isLost = false
-  let last: Promise<unknown> = Promise.resolve()
-  const inTurn = <T>(work: () => Promise<T>): Promise<T> => {
-    const result = last.then(work)
-    last = result.catch(() => {})
-    return result
-  }
+  const inTurn = turns()
 
   async function listed(): Promise<{ mine: Listed; rest: Listed[] }> {
     const all = (await objects.list('locks/')).filter(({ name }) => LOCK.test(name))

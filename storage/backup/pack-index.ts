@@ -6,6 +6,7 @@
  * Invariant: each read of the index lists the packs again. It builds on the previous read only if the sole change is
  * that packs and index objects were added.
  */
+import { turns } from '../files/system/turns.ts'
 import { type Blobs, BlobTable, type Pack } from './blob-table.ts'
 import { type IndexFiles, inMemory } from './index-files.ts'
 import { ifDamaged, mapAtOnce } from './objects.ts'
@@ -37,7 +38,7 @@ export const readIndex = (repository: Repository): Promise<Index> =>
 export class IndexCache {
   readonly #files: IndexFiles | undefined
   #last: { readonly table: BlobTable; readonly objects: Index['objects'] } | undefined
-  #turn: Promise<unknown> = Promise.resolve()
+  readonly #inTurn = turns()
 
   constructor(files?: IndexFiles) {
     this.#files = files
@@ -53,12 +54,6 @@ export class IndexCache {
       this.#last = undefined
       await this.#files?.keepOnly([])
     })
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(work)
-    this.#turn = result.catch(() => {})
-    return result
   }
 
   async #read(repository: Repository): Promise<Index> {

@@ -8,6 +8,7 @@ import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import { writeWhole } from '../files/system/durable.ts'
+import { turns } from '../files/system/turns.ts'
 import type { Login, Opened, Opening, Task } from './backups.ts'
 import type { Link } from './bucket-client.ts'
 import { folderObjects, whyUnmounted } from './folder.ts'
@@ -22,7 +23,7 @@ export class RepositoryAccess {
   readonly #file: string
   readonly #silence: SilenceWatch
   readonly #link: Link
-  #last: Promise<unknown> = Promise.resolve()
+  readonly #inTurn = turns()
 
   constructor(place: string, file: string, silence: SilenceWatch, link: Link) {
     this.#place = place
@@ -36,9 +37,7 @@ export class RepositoryAccess {
    * credentials.
    */
   open(opening: Opening): Promise<Opened> {
-    const opened = this.#last.then(() => this.#open(opening))
-    this.#last = opened.catch(() => {})
-    return opened
+    return this.#inTurn(() => this.#open(opening))
   }
 
   async endpoint(): Promise<string | undefined> {

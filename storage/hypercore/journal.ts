@@ -22,6 +22,7 @@ import {
 } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { JournalHead, JournalPosition } from '../../protocols/journal/messages.ts'
+import { turns } from '../files/system/turns.ts'
 import type { Journal, JournalCheck, JournalEntry, JournalQuery } from '../journal.ts'
 import { checkFolder, hashOf } from './audit.ts'
 import { bootsIn, entryAt, keyPairOf, newestIn, pathOf, signBootKey, withCore } from './cores.ts'
@@ -72,7 +73,7 @@ class BootJournal implements HypercoreJournal {
   #isOpened = false
   #closed = false
   /** The queue that runs writes and reads one at a time. */
-  #queue: Promise<unknown> = Promise.resolve()
+  readonly #enqueue = turns()
 
   constructor(boot: Boot) {
     this.#boot = boot
@@ -232,12 +233,6 @@ class BootJournal implements HypercoreJournal {
       if (page !== undefined) return pageCodec.encode(page)
     }
     return undefined
-  }
-
-  #enqueue<T>(run: () => Promise<T>): Promise<T> {
-    const next = this.#queue.then(run)
-    this.#queue = next.catch(() => {})
-    return next
   }
 }
 

@@ -3,6 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Done } from '../../../protocols/outcome.ts'
 
+export { turns } from '../../../storage/files/system/turns.ts'
+
 /** The polling interval. It adds up to this much to a guest's start, its end, and the downtime of a move. */
 export const POLL_MS = 5
 
@@ -67,16 +69,6 @@ export function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise
   if (signal.aborted) abort()
   signal.addEventListener('abort', abort)
   return Promise.race([aborted.promise, work]).finally(() => signal.removeEventListener('abort', abort))
-}
-
-/** Returns a serial queue: each piece of work begins when the previous one has succeeded or failed. */
-export function turns(): <T>(work: () => Promise<T>) => Promise<T> {
-  let last: Promise<unknown> = Promise.resolve()
-  return (work) => {
-    const result = last.then(work)
-    last = result.catch(() => {})
-    return result
-  }
 }
 
 /**

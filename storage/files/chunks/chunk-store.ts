@@ -38,6 +38,7 @@ import { type FrameKeys, NO_KEYS } from './frame-keys.ts'
 import { limitRate } from '../system/background-rate.ts'
 import { baseOf, fileOf, isSamePlace, type ChunkLocation, type Position } from './segment-frame.ts'
 import type { Mount } from '../system/mount.ts'
+import { turns } from '../system/turns.ts'
 import { SegmentHomes, type StorePools } from './segment-homes.ts'
 import { type SegmentsOptions, segmentsIn } from './segments.ts'
 
@@ -152,8 +153,8 @@ class SegmentedChunkStore implements FileChunkStore {
   /** The writes in `#writing` that replace the record of a stored chunk. */
   readonly #replacing = new Map<ChunkId, Promise<unknown>>()
   readonly #running = new Set<Promise<unknown>>()
-  /** The tail of the queue that runs changes of the index one after another. */
-  #indexQueue: Promise<unknown> = Promise.resolve()
+  /** The queue that runs changes of the index one after another. */
+  readonly #enqueue = turns()
   #closing: Promise<void> | undefined
   readonly #inUse = new ChunksInUse()
   /** Set when the disk has lost chunks, until a `sync` that was given no `Hold` has reported the loss. */
@@ -627,12 +628,6 @@ class SegmentedChunkStore implements FileChunkStore {
     } finally {
       this.#forgetting = undefined
     }
-  }
-
-  #enqueue(run: () => Promise<void>): Promise<void> {
-    const next = this.#indexQueue.then(run)
-    this.#indexQueue = next.catch(() => {})
-    return next
   }
 
   #answer<T>(done: Done<T>, run: () => Promise<Outcome<T>>): void {

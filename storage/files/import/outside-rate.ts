@@ -7,6 +7,7 @@
 import type { Shaper } from '../../../protocols/libp2p/shaper.ts'
 import { type Bucket, readyMs, take } from '../../../protocols/rate/bucket.ts'
 import { OUTSIDE } from '../../../protocols/rate/caps.ts'
+import { turns } from '../system/turns.ts'
 import type { Handlers, ThreadCalls } from '../workers/thread-calls.ts'
 
 type Transfer = { readonly direction: 'up' | 'down'; readonly bytes: number }
@@ -45,7 +46,7 @@ export const capHandlers = (
 /** Limits one direction of a thread's traffic, by asking the peer before each transfer. */
 export class RateLimiter {
   readonly #ask: (bytes: number) => Promise<number>
-  #last: Promise<void> = Promise.resolve()
+  readonly #inTurn = turns()
   #unlimitedUntilMs = 0
   /** Bytes that were transferred and are not counted yet. */
   #uncountedBytes = 0
@@ -63,14 +64,12 @@ export class RateLimiter {
 
   /** Resolves when the bytes may be transferred, in the order of the calls. */
   pass(bytes: number): Promise<void> {
-    const turn = this.#last.then(async () => {
+    return this.#inTurn(async () => {
       if (this.tryPass(bytes)) return
       const counted = bytes + this.#uncountedBytes
       this.#uncountedBytes = 0
       this.#unlimitedUntilMs = performance.now() + (await this.#ask(counted))
     })
-    this.#last = turn.catch(() => {})
-    return turn
   }
 }
 

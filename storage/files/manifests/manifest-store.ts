@@ -35,6 +35,7 @@ import {
   type Tree,
 } from '../../images/merkle.ts'
 import { exists, fileFailure, namesIn, PARTIAL, syncFolder, writeWhole } from '../system/durable.ts'
+import { turns } from '../system/turns.ts'
 import { type DraftFile, openDraft } from './manifest-draft.ts'
 import { FileHashes, filePages, type ManifestHead, readHead } from './manifest-file.ts'
 import { PageCache } from './page-cache.ts'
@@ -98,7 +99,7 @@ class FileManifestStore implements ManifestStore {
    * The queue that runs deletions one at a time. Otherwise the syncs for thousands of recovery points would leave no
    * thread for Raft's syncs.
    */
-  #removals: Promise<unknown> = Promise.resolve()
+  readonly #removals = turns()
   #drafts = 0
 
   constructor(folder: string, images: Set<ImageId>) {
@@ -170,12 +171,10 @@ class FileManifestStore implements ManifestStore {
         this.#images.delete(image)
         this.#opened.delete(image)
         // Current readers of the manifest can continue after the deletion, for as long as their pages exist.
-        const removed = this.#removals.then(async () => {
+        await this.#removals(async () => {
           await unlink(this.#pathOf(image))
           await syncFolder(this.#folder)
         })
-        this.#removals = removed.catch(() => {})
-        await removed
         this.#setShared(image, undefined)
       })
     })

@@ -3,6 +3,7 @@
  * at a time, and pauses after each. While the work is urgent, its turns run concurrently and without pauses.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { turns } from './turns.ts'
 
 /**
  * The length of the pause after a turn (one short step of background work), as a multiple of the turn's duration. A
@@ -23,7 +24,7 @@ const SYNC_BYTES = 512 * 1024
 export class Pace {
   readonly #ask: () => Promise<boolean>
   #answer: { readonly atMs: number; readonly isUrgent: Promise<boolean> } | undefined
-  #lastTurn: Promise<unknown> = Promise.resolve()
+  readonly #inTurn = turns()
   #restEndsMs = 0
 
   constructor(isUrgent: () => Promise<boolean>) {
@@ -40,9 +41,7 @@ export class Pace {
   /** Runs one turn, a short step of the background work. A turn must not wait for another turn. */
   async turn<T>(work: () => Promise<T>): Promise<T> {
     if (await this.isUrgent()) return work()
-    const turn = this.#lastTurn.then(() => this.#afterRest(work))
-    this.#lastTurn = turn.catch(() => {})
-    return turn
+    return this.#inTurn(() => this.#afterRest(work))
   }
 
   /** Returns a function that counts written bytes, and calls `sync` after every SYNC_BYTES unless the work is urgent. */
