@@ -26,11 +26,11 @@ import { refusalOf } from '../base/reasons.ts'
 type Reason = { readonly host: string; readonly why: Words }
 
 /**
- * The result of a placement. `considered` and `reasons` list every host once, in the order of the hosts' ids. `causes`
- * lists the hosts that a filter has refused for a cause with advice of its own.
+ * The result of a placement. `reasons` lists every host once, in the order of the hosts' ids. `causes` lists the
+ * hosts that a filter has refused for a cause with advice of its own.
  */
 export type Placement =
-  | { readonly ok: true; readonly host: PeerId; readonly score: number; readonly considered: Reason[] }
+  | { readonly ok: true; readonly host: PeerId }
   | { readonly ok: false; readonly reasons: Reason[]; readonly causes: Cause[] }
 
 /** The caller's additional scores and vetoes for a placement. */
@@ -49,11 +49,10 @@ export function place(
   const [best] = all
     .flatMap(({ verdict }) => (verdict.refusal === undefined ? [verdict] : []))
     .sort((a, b) => b.score - a.score)
-  const reasons = all.map(({ host, verdict }) => ({
-    host: host.name,
-    why: verdict.refusal ?? describeShare(host, verdict === best),
-  }))
-  if (best !== undefined) return { ok: true, host: best.host, score: best.score, considered: reasons }
+  if (best !== undefined) return { ok: true, host: best.host }
+  const reasons = all.flatMap(({ host, verdict: { refusal } }) =>
+    refusal === undefined ? [] : { host: host.name, why: refusal },
+  )
   const causes = all.flatMap(({ cause, host }) => (cause ? { ...cause, host: host.name } : []))
   return { ok: false, reasons, causes: causes.filter(({ code }) => code !== 'other') }
 }
@@ -132,8 +131,3 @@ export const whyNotStay = (request: PlaceRequest, host: Host): Words | undefined
   firstDefined(FILTERS, ({ name, refuse }) =>
     name in CAPACITY ? undefined : refuse(host, { ...request, rules: undefined }),
   )
-
-function describeShare({ capacity, committed }: Host, isChosen: boolean): string {
-  const share = `${Math.round((committed.memoryMiB / Math.max(1, capacity.memoryMiB)) * 100)} % of its memory is committed`
-  return isChosen ? `chosen: ${share}` : share
-}

@@ -26,7 +26,6 @@ export type Database<K extends Key> = {
   /** Returns the first `limit` entries after a key, in order. */
   page(gt: K, limit: number): Promise<(readonly [K, Uint8Array])[]>
   getMany(keys: readonly K[]): Promise<(Uint8Array | undefined)[]>
-  hasMany(keys: readonly K[]): Promise<boolean[]>
   /**
    * Applies the changes atomically. Only one call may run at a time.
    * @throws GodwitError DISK_FULL, IO
@@ -155,7 +154,6 @@ function databaseOn<K extends Key>(
     keys: (range) => read(() => level.keys(range).all()),
     page: (gt, limit) => read(() => level.iterator({ gt, limit }).all()),
     getMany: (keys) => read(() => level.getMany([...keys])),
-    hasMany: (keys) => read(() => level.hasMany([...keys])),
     batch: (changes, sync) =>
       withFailure(async () => {
         if (undo !== undefined) {

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { type Answer, type Method, OPERATIONS } from '../../node/rpc/operations.ts'
-import { siteSnapshot } from '../../node/features/placement/site-snapshot.ts'
+import { snapshotting } from '../../node/features/placement/site-snapshot.ts'
 import type { JobView } from '../../node/rpc/views.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import { specNamed } from '../../simulator/operators.ts'
@@ -8,6 +8,7 @@ import { Mesh } from '../node/mesh.ts'
 import { long } from '../tier.ts'
 import { seedsReachAll } from './seeds.ts'
 import { Restart } from '../../node/cluster/peers/restart.ts'
+import { finish } from '../../node/placement/planner/work.ts'
 
 class Site extends Mesh {
   constructor(peers: number, others = 1) {
@@ -53,7 +54,7 @@ class Site extends Mesh {
   }
 
   planned(name: string, at = 'aa-1') {
-    return siteSnapshot(this.context(at)).hosts.find((host) => host.name === name)
+    return finish(snapshotting(this.context(at))).hosts.find((host) => host.name === name)
   }
 }
 

@@ -1,7 +1,6 @@
 /** Builds the planner's snapshot of this site, without load figures. */
 import type { Host } from '../../placement/filters.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
-import { finish } from '../../placement/planner/work.ts'
 import { snapshotOf } from '../../placement/snapshots.ts'
 import { reachableHosts } from './reachable-hosts.ts'
 import { withSleep } from './sleep-snapshot.ts'
@@ -16,8 +15,8 @@ export function* snapshotting(context: Context, added: readonly Host[] = []): Ge
   const { state } = context.agreement.site
   const open = Object.values(state.plans ?? {}).filter(({ endedMs }) => endedMs === undefined)
   const drained = new Set(open.map(({ drains }) => drains))
-  // A host whose status sample has not arrived gets no list of abilities (`published`), so that it is not mistaken for
-  // a host of an older release. Each move checks its destination anyway.
+  // A host whose status sample has not arrived gets no list of abilities (`published`), so that it is not refused for
+  // lacking them. Each move checks its destination anyway.
   const all = reachableHosts(context).map(({ published, ...host }) =>
     published && (published.abilities ?? context.observation.sample(host.id)) ? { ...host, published } : host,
   )
@@ -28,9 +27,3 @@ export function* snapshotting(context: Context, added: readonly Host[] = []): Ge
     hosts: hosts.map((host) => (drained.has(host.id) ? { ...host, state: 'draining' } : host)),
   })
 }
-
-/**
- * Builds the planner's view (snapshot) of this site without yielding. The first call parses all specs, which blocks the
- * event loop at a large site.
- */
-export const siteSnapshot = (context: Context): Snapshot => finish(snapshotting(context))

@@ -1,7 +1,8 @@
 /** A host that cannot write is named at every site, gets no new VM, and is well again by itself. */
 import test from 'ava'
-import { siteSnapshot } from '../../../node/features/placement/site-snapshot.ts'
+import { snapshotting } from '../../../node/features/placement/site-snapshot.ts'
 import { WriteCheck } from '../../../node/observation/write-check.ts'
+import { finish } from '../../../node/placement/planner/work.ts'
 import type { ProblemView, VmView } from '../../../node/rpc/views.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { WRITE_HANG_MS, WRITE_PROBE_MS } from '../../../protocols/limits.ts'
@@ -64,7 +65,9 @@ for (const [cause, { strike, withinMs }] of Object.entries(CAUSES)) {
         refusalOf(mesh.answer(at, 'vm.move', { name, to: 'aa-2', mode: 'cold' })),
         /cannot write|is full/,
       )
-    t.true(siteSnapshot(mesh.context('aa-1')).vms.every(({ refusals }) => refusals?.has(host.terms.id)))
+    t.true(
+      finish(snapshotting(mesh.context('aa-1'))).vms.every(({ refusals }) => refusals?.has(host.terms.id)),
+    )
     repair()
     mesh.run(NEWS_MS)
     mesh.movesTo('aa-1', 'web', 'aa-2')

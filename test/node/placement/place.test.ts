@@ -1,7 +1,7 @@
 import test from 'ava'
 import { CPU_OVERCOMMIT } from '../../../node/state/capacity.ts'
 import type { Host, PlaceRequest } from '../../../node/placement/filters.ts'
-import { place } from '../../../node/placement/place.ts'
+import { place, verdictsOn } from '../../../node/placement/place.ts'
 import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
 import { writeSpec } from '../../../node/vm/spec/stored-spec.ts'
 import { spelled } from '../../../protocols/wording/phrases.ts'
@@ -123,7 +123,7 @@ for (const [what, refused, asked, why] of refusals) {
     const other = host('b', { capacity: { labels: { gpu: 'yes', constructor: 'x', rack: '1' } } })
     const placed = place({ ...request, ...asked }, [refused, other])
     t.is(placed.ok && placed.host, 'b')
-    t.like(spelled(placed), { considered: [{ host: 'host-a', why }, { host: 'host-b' }] })
+    t.is(spelled(verdictsOn({ ...request, ...asked }, [refused, other])[0]?.verdict.refusal), why)
   })
 }
 
@@ -158,12 +158,6 @@ for (const [rule, hosts, chosen] of choices) {
   test(`of hosts that fit: ${rule}`, (t) => {
     const placed = place(request, hosts)
     t.is(placed.ok && placed.host, chosen)
-    t.true(
-      placed.ok &&
-        placed.considered.some(
-          ({ host, why }) => host === `host-${chosen}` && spelled(why).startsWith('chosen: '),
-        ),
-    )
   })
 }
 

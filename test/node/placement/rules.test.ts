@@ -1,8 +1,9 @@
 /** Rules in a simulated mesh: no command breaks one, wherever it is typed. */
 import test from 'ava'
-import { siteSnapshot } from '../../../node/features/placement/site-snapshot.ts'
+import { snapshotting } from '../../../node/features/placement/site-snapshot.ts'
 import { plan } from '../../../node/placement/planner/plan.ts'
 import { DEFAULT_POLICY } from '../../../node/placement/planner/policy.ts'
+import { finish } from '../../../node/placement/planner/work.ts'
 import type { Answer } from '../../../node/rpc/operations.ts'
 import type { ProblemView } from '../../../node/rpc/views.ts'
 import type { Rules } from '../../../node/vm/placement-rules.ts'
@@ -77,7 +78,7 @@ test.serial('labels count at once, and a rule that they break is reported and pl
   label('aa-2', { disk: 'ssd' })
   t.regex(label('aa-3', {}, ['disk']).warnings.join(), /web breaks a rule/)
   t.deepEqual(broken(), ['web breaks a rule of placement'])
-  t.like(plan(siteSnapshot(mesh.context('aa-1')), DEFAULT_POLICY).steps, [
+  t.like(plan(finish(snapshotting(mesh.context('aa-1'))), DEFAULT_POLICY).steps, [
     { goal: 'rules', to: mesh.host('aa-2').terms.id },
   ])
   mesh.run(3_000)
@@ -107,7 +108,7 @@ test.serial('a new rule is accepted if a move could keep it; a round trip makes 
   for (const clause of ['host = aa-2', 'site = bb', 'rtt(bb) < 0ms'])
     t.regex(JSON.stringify(set('b', { require: [clause] })), /"warnings":\["b breaks a rule/)
   t.is(broken().length, 1)
-  t.deepEqual(plan(siteSnapshot(mesh.context('aa-1')), DEFAULT_POLICY), { steps: [], unmet: [] })
+  t.deepEqual(plan(finish(snapshotting(mesh.context('aa-1'))), DEFAULT_POLICY), { steps: [], unmet: [] })
   t.like(set('b', { require: null }), { value: { atOnce: ['placement'], atNextStart: [] } })
   t.false(mesh.vm('aa-2', ids.get('b') ?? '')?.spec.includes('placement'))
 })
