@@ -5,7 +5,7 @@
 import { LEND_CHUNKS_MIN } from '../../protocols/limits.ts'
 import { isSet, set } from '../../protocols/swarm/have-map.ts'
 import { mayRequest } from './chunk-choice.ts'
-import { type DownloadState, NEEDED, relist, changeStatus } from './download-state.ts'
+import { type DownloadState, isFree, NEEDED, relist, changeStatus } from './download-state.ts'
 import type { Source } from './source.ts'
 
 /**
@@ -45,9 +45,6 @@ function shareOf({ sources, free }: DownloadState): number {
   const senders = sources.filter(({ blockCapacity }) => blockCapacity > 0).length
   return senders < 2 ? Infinity : Math.max(LEND_CHUNKS_MIN, Math.ceil(free / (2 * senders)))
 }
-
-const isFree = ({ state, due, overdue }: DownloadState, index: number): boolean =>
-  state[index] === NEEDED && due[index] === 0 && overdue[index] === 0
 
 /** Removes a chunk from the set that the source sends by blocks. Returns false if the chunk was not in that set. */
 export function removeFromBlocks(download: DownloadState, source: Source, index: number): boolean {

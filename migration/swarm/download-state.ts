@@ -7,6 +7,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { DOWNLOAD_BYTES_MAX } from '../../protocols/limits.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { isSet, set } from '../../protocols/swarm/have-map.ts'
+import { chunkLength } from '../../storage/images/manifest.ts'
 import { type Meter, startMeter } from './progress.ts'
 import type { ReadOrder } from './read-order.ts'
 import { type Request, addCandidate, type Source } from './source.ts'
@@ -129,7 +130,7 @@ export function startDownload(
     download.state[index] = NEEDED
     download.free++
     download.needed++
-    download.meter.dedupBytes += lengthOf(download, index)
+    download.meter.dedupBytes += chunkLength(download, index)
   }
   return download
 }
@@ -198,9 +199,6 @@ export function frameBytesOf({ meter, chunkBytes }: DownloadState): number {
   return Math.max(chunkBytes / 4, meter.receivedBytes / meter.frames)
 }
 
-export const lengthOf = ({ bytes, chunkBytes }: DownloadState, index: number): number =>
-  Math.min(chunkBytes, bytes - index * chunkBytes)
-
 /** Applies a change to a chunk's state or requests, and keeps `free` correct. */
 export function updateChunk(download: DownloadState, index: number, change: () => void): void {
   const before = isFree(download, index)
@@ -208,7 +206,7 @@ export function updateChunk(download: DownloadState, index: number, change: () =
   download.free += Number(isFree(download, index)) - Number(before)
 }
 
-const isFree = ({ state, due, overdue }: DownloadState, index: number): boolean =>
+export const isFree = ({ state, due, overdue }: DownloadState, index: number): boolean =>
   state[index] === NEEDED && due[index] === 0 && overdue[index] === 0
 
 /**

@@ -35,6 +35,7 @@ import {
 } from '../../protocols/limits.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { isSet } from '../../protocols/swarm/have-map.ts'
+import { chunkLength } from '../../storage/images/manifest.ts'
 import { endgame, fasterSources, rarest } from './chunk-choice.ts'
 import { takeForBlocks, returnChunks, removeFromBlocks } from './block-chunks.ts'
 import {
@@ -44,7 +45,6 @@ import {
   frameBytesOf,
   addHolder,
   HERE,
-  lengthOf,
   reopenSources,
   countSiteHolder,
   NEEDED,
@@ -322,7 +322,7 @@ function finishWrite(
   download.order?.missed.delete(index)
   // A repeated chunk is counted once, when the chunk with the same content arrives.
   if (download.order?.repeated.delete(index) !== true)
-    download.meter.fetchedBytes += lengthOf(download, index)
+    download.meter.fetchedBytes += chunkLength(download, index)
 }
 
 function removeSource(download: DownloadState, source: Source): void {

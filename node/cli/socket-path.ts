@@ -11,6 +11,7 @@ import {
 } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import {
+  CONFIG_BYTES_MAX,
   defaultConfigFile,
   defaultDataDir,
   type Flags,
@@ -90,7 +91,7 @@ function mayMoveSocket(file: string): boolean {
 }
 
 /** Anything else, such as a device or a disk image, is left to the parser, which reads only up to its limit. */
-const isSmallFile = (stats: Stats): boolean => stats.isFile() && stats.size <= 1024 * 1024
+const isSmallFile = (stats: Stats): boolean => stats.isFile() && stats.size <= CONFIG_BYTES_MAX
 
 /**
  * Finds the running peer without parsing its configuration file, if the file sets `dataDir` on a plain line and no

@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { failed, must, ok, type Outcome, refuse } from '../../protocols/outcome.ts'
 import type { FoundVm, Named } from '../rpc/call.ts'
+import type { Meant } from '../rpc/exact-names.ts'
 import { uniqueName } from '../state/peer-names.ts'
 import { deletedUnder } from '../state/site.ts'
 import { movesHome, onceEach } from './arriving-vms.ts'
@@ -157,6 +158,20 @@ export function findVm(context: Context, typed: string): Outcome<FoundVm> {
     (vm) => !known.some(({ id, siteId }) => id === vm.id && siteId === vm.siteId),
   )
   return find('vm', typed, unreported, siteName)
+}
+
+/** Returns the present name and site of a VM. For a VM that is gone, they come from a record that it has left behind. */
+export function namesOfVm(context: Context, recorded: Meant): Meant {
+  const present = findVm(context, recorded.id)
+  return present.ok ? present.value : { ...recorded, site: homeNameOf(context, recorded.id) ?? recorded.site }
+}
+
+/** Returns the id of a named host, and refuses a peer that is not a host of this site. */
+export function findHostOfSite(context: Context, typed: string): PeerId {
+  const { id } = must(findPeer(context, typed))
+  if (Object.hasOwn(context.agreement.site.state.hosts, id)) return id
+  const why = `${typed} is not a host of site ${context.config.identity.siteName}`
+  return refuse({ code: 'USAGE', why, next: 'godwit peer list' })
 }
 
 export const findPeer = (context: Context, typed: string): Outcome<FoundPeer> =>

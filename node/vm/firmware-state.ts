@@ -40,3 +40,7 @@ function word(value: number): Buffer {
   bytes.writeUInt32LE(value)
   return bytes
 }
+
+/** Returns whether a TPM state is complete. The header that swtpm writes ends with the length of the state. */
+export const isWholeTpm = (state: Buffer): boolean =>
+  state.length > 10 && state.readUInt32BE(6) === state.length

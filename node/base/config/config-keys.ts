@@ -4,6 +4,9 @@
  */
 import { join } from 'node:path'
 
+/** The largest configuration file. A file with a few hundred labels takes 20 KiB. */
+export const CONFIG_BYTES_MAX = 64 * 1024
+
 type Row = {
   /** The key's name in the configuration file. A dot separates levels of nesting. */
   readonly key: string

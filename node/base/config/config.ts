@@ -12,6 +12,7 @@ import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { DEFAULT_POOL } from '../../../protocols/pools.ts'
 import { LEVEL } from '../../../storage/images/chunk-content.ts'
 import {
+  CONFIG_BYTES_MAX,
   CONFIG_KEYS,
   type ConfigKey,
   defaultConfigFile,
@@ -70,8 +71,6 @@ export type Machine = {
   diskGiB(folder: string): number
 }
 
-/** The largest configuration file. A file with a few hundred labels takes 20 KiB. */
-const FILE_BYTES_MAX = 64 * 1024
 /** `sun_path` has 108 bytes with the closing zero. A longer path would be truncated. */
 const SOCKET_PATH_BYTES_MAX = 107
 
@@ -143,7 +142,7 @@ export async function readConfig(
 export async function readConfigFile(file: string): Promise<Outcome<object>> {
   let text: Uint8Array
   try {
-    text = await readAtMost(file, FILE_BYTES_MAX)
+    text = await readAtMost(file, CONFIG_BYTES_MAX)
   } catch (error) {
     const missing = (error as NodeJS.ErrnoException).code === 'ENOENT'
     return failed(missing ? { code: 'USAGE', why: `${file}: no such file` } : failureOf(error))
@@ -158,7 +157,7 @@ export async function parseConfig(text: Uint8Array, file: string): Promise<Outco
     code: 'CONFIG_INVALID',
     file,
     text,
-    bytesMax: FILE_BYTES_MAX,
+    bytesMax: CONFIG_BYTES_MAX,
     schema: fileSchema,
     hasDottedKeys: true,
   })

@@ -5,11 +5,12 @@
  * creates meanwhile cannot lead to other files of the host.
  */
 import { once } from 'node:events'
-import { lstat, readFile, readlink, statfs } from 'node:fs/promises'
+import { readFile, statfs } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { Duplex } from 'node:stream'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { LINKS_FOLLOWED_MAX, printable, stepsOf } from '../../../storage/images/container-archives.ts'
+import { resolveInside } from '../../../storage/files/containers/tree.ts'
+import { printable } from '../../../storage/images/container-archives.ts'
 import type { FileCopy } from '../guest-port.ts'
 import { enter } from './access.ts'
 import type { Container } from './container.ts'
@@ -161,27 +162,6 @@ async function mountsOf(root: string): Promise<string[]> {
   const lines = (await readFile(join(dirname(root), 'mountinfo'), 'utf8')).trim().split('\n')
   const unescaped = (_: string, octal: string): string => String.fromCharCode(Number.parseInt(octal, 8))
   return lines.map((line) => (line.split(' ')[4] ?? '').replaceAll(/\\(\d{3})/g, unescaped))
-}
-
-/** Resolves a path below `root`, and follows symbolic links as the container would. */
-async function resolveInside(
-  root: string,
-  path: string,
-): Promise<{ path: string; kind: 'file' | 'folder' | undefined }> {
-  const rest = stepsOf(path)
-  let place = '/'
-  let followed = 0
-  for (let step = rest.shift(); step !== undefined; step = rest.shift()) {
-    const next = join(place, step)
-    const found = await lstat(root + next).catch(() => undefined)
-    if (found?.isDirectory()) place = next
-    else if (found?.isSymbolicLink() && followed++ < LINKS_FOLLOWED_MAX) {
-      const target = await readlink(root + next)
-      if (target.startsWith('/')) place = '/'
-      rest.unshift(...stepsOf(target))
-    } else return { path: join(next, ...rest), kind: found && rest.length === 0 ? 'file' : undefined }
-  }
-  return { path: place, kind: 'folder' }
 }
 
 function whyIn(said: string, { vm }: FileCopy, isOff: boolean): string {

@@ -9,7 +9,7 @@ import type { BackupView } from '../../rpc/operations/backups.ts'
 import { projectOf } from '../../state/access/projects.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { startJob } from '../../toolkit/jobs/runner.ts'
-import { findPeer, findVm, homeNameOf } from '../../toolkit/lookup.ts'
+import { findPeer, namesOfVm } from '../../toolkit/lookup.ts'
 import { whyMisread } from '../../vm/protection/protection.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { unkept } from './backup-expiry.ts'
@@ -129,10 +129,7 @@ function* unwanted(
 /** Refuses a bare name that has led to the backup of another site's VM. */
 function whyNotOwn(context: Context, typed: string, { point, site }: Backup): Failure | undefined {
   if (VM_ID.test(typed)) return undefined
-  const present = findVm(context, point.vm)
-  const owner = present.ok
-    ? present.value
-    : { id: point.vm, name: point.name, site: homeNameOf(context, point.vm) ?? site }
+  const owner = namesOfVm(context, { id: point.vm, name: point.name, site })
   return whyNotExact('backup of a VM', typed, owner, context.config.identity.siteName)
 }
 

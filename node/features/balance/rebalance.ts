@@ -15,7 +15,7 @@ import { NO_SIZE } from '../../placement/planner/pieces.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { AddedHost, BalanceView } from '../../rpc/operations/balance.ts'
 import { withParams } from '../../toolkit/forwarding.ts'
-import { findPeer } from '../../toolkit/lookup.ts'
+import { findHostOfSite, findPeer } from '../../toolkit/lookup.ts'
 import { reachableHosts } from '../placement/reachable-hosts.ts'
 import { atNamedLeader } from '../../toolkit/ask-site.ts'
 import { hostsOfSite } from '../placement/load.ts'
@@ -68,7 +68,7 @@ export const REBALANCE = {
 
 function* planFor(context: Context, options: PlanOptions): Routine<Planned> {
   const { coldMoves, planner, sleep } = policyOf(context.agreement.site.state)
-  const lost = options.without.map((typed) => hostNamed(context, typed))
+  const lost = options.without.map((typed) => findHostOfSite(context, typed))
   const added = options.added.map((each, at) => imagined(context, each, at))
   const usual = { ...planner, movesMax: options.movesMax ?? planner.movesMax }
   const even = {
@@ -101,16 +101,8 @@ function* planFor(context: Context, options: PlanOptions): Routine<Planned> {
   return planned(needed, `${command} would spread the VMs, with ${moves} ${moves === 1 ? 'move' : 'moves'}`)
 }
 
-function hostNamed(context: Context, typed: string): string {
-  const { id } = must(findPeer(context, typed))
-  const why = `${typed} is no host of site ${context.config.identity.siteName}`
-  return id in context.agreement.site.state.hosts
-    ? id
-    : refuse({ code: 'USAGE', why, next: 'godwit peer list' })
-}
-
 function imagined(context: Context, added: AddedHost, at: number): Host {
-  const like = added.like === undefined ? undefined : hostNamed(context, added.like)
+  const like = added.like === undefined ? undefined : findHostOfSite(context, added.like)
   const model =
     reachableHosts(context)
       .sort((a, b) => b.capacity.memoryMiB - a.capacity.memoryMiB)

@@ -6,7 +6,15 @@ import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome
 import type { Routine } from '../../base/routine.ts'
 import type { KeptView } from '../../rpc/views.ts'
 import { ask } from '../../toolkit/ask.ts'
-import { findAwakePeer, findVm, homeNameOf, PREFIX_MIN, splitName, theOne } from '../../toolkit/lookup.ts'
+import {
+  findAwakePeer,
+  findVm,
+  homeNameOf,
+  namesOfVm,
+  PREFIX_MIN,
+  splitName,
+  theOne,
+} from '../../toolkit/lookup.ts'
 import type { Context, Handlers } from './context.ts'
 import { whyNotExact, whyNotWhole } from '../../rpc/exact-names.ts'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -87,8 +95,7 @@ function whyNotNamed(
   { name, vm, vmName = '' }: KeptView,
 ): Failure | undefined {
   if (typed === name || typed === vm) return undefined
-  const present = findVm(context, vm)
-  const owner = present.ok ? present.value : { id: vm, name: vmName, site: homeNameOf(context, vm) }
+  const owner = namesOfVm(context, { id: vm, name: vmName })
   if (typed !== owner.name && name.startsWith(typed))
     return whyNotWhole('kept copy', typed, { id: name, name: '' })
   return whyNotExact('vm', typed, owner, context.config.identity.siteName)

@@ -24,7 +24,7 @@ import { ask } from '../../toolkit/ask.ts'
 import { findSite, type Site } from '../../toolkit/ask-site.ts'
 import { committedAtLeader } from '../../toolkit/forwarding.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
-import { findPeer, nameOfPeer, hostAsleep } from '../../toolkit/lookup.ts'
+import { findHostOfSite, hostAsleep, nameOfPeer } from '../../toolkit/lookup.ts'
 import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
 import { type Origins, withImageKeys, withMarks } from '../../vm/mountable.ts'
@@ -164,7 +164,7 @@ export function* createNew(
   const plain = { ...bare, disks: bare.disks.map((disk) => attached(disk, { image, volume })) }
   const origins = { ...originsIn(state.images, foreign), volume }
   const spec = must(withMarks(withKernel(withImageKeys(plain, origins)), origins))
-  const required = host === undefined ? undefined : hostOfSite(context, host)
+  const required = host === undefined ? undefined : findHostOfSite(context, host)
   const disks = checkedDisks(context, spec, foreign)
   const place = { site: context.config.identity.site, hosts: state.hosts }
   if (dryRun || spec.disks.some((disk) => disk.volume)) refuseIf(nameTaken(state, id ?? '', spec.name))
@@ -296,13 +296,6 @@ function* chooseHost(context: Context, order: Order, { id, ...vm }: NewVm, hosts
   const host = findSleeper(context, request, hosts, given)
   if (host === undefined) refuse({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64) })
   return { host, isAsleep: true }
-}
-
-function hostOfSite(context: Context, typed: string): PeerId {
-  const { id } = must(findPeer(context, typed))
-  if (Object.hasOwn(context.agreement.site.state.hosts, id)) return id
-  const why = `${typed} is not a host of site ${context.config.identity.siteName}`
-  return refuse({ code: 'USAGE', why, next: 'godwit peer list' })
 }
 
 /** The shortest accepted prefix of an image id, which is the length that `image list` shows. */

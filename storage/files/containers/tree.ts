@@ -8,23 +8,33 @@ import { LINKS_FOLLOWED_MAX, stepsOf } from '../../images/container-archives.ts'
 import { type ContainerArch, type ContainerSettings, idOf } from '../../images/container-settings.ts'
 import { DOCUMENT_BYTES_MAX, refusal, type RunSettings } from '../../images/oci.ts'
 
-/** Resolves a path inside the container to a path on this host. Returns `undefined` unless it leads to a regular file. */
-export async function fileInside(root: string, path: string): Promise<string | undefined> {
+/** What a path leads to. `kind` is undefined if nothing is there. `other` is a device, a socket, or a loop of links. */
+type Resolved = { readonly path: string; readonly kind: 'file' | 'folder' | 'other' | undefined }
+
+/** Resolves a path below `root`, and follows symbolic links as the container would. */
+export async function resolveInside(root: string, path: string): Promise<Resolved> {
   const rest = stepsOf(path)
   let place = '/'
   let followed = 0
-  for (let step = rest.shift(); step !== undefined && followed <= LINKS_FOLLOWED_MAX; step = rest.shift()) {
+  for (let step = rest.shift(); step !== undefined; step = rest.shift()) {
     const next = join(place, step)
     const found = await lstat(join(root, next)).catch(() => undefined)
-    if (found?.isDirectory()) place = next
-    else if (found?.isSymbolicLink()) {
+    if (found === undefined) return { path: join(next, ...rest), kind: undefined }
+    if (found.isDirectory()) place = next
+    else if (found.isSymbolicLink() && followed++ < LINKS_FOLLOWED_MAX) {
       const target = await readlink(join(root, next))
       if (target.startsWith('/')) place = '/'
       rest.unshift(...stepsOf(target))
-      followed++
-    } else return found?.isFile() && rest.length === 0 ? join(root, next) : undefined
+    } else if (rest.length > 0) return { path: join(next, ...rest), kind: undefined }
+    else return { path: next, kind: found.isFile() ? 'file' : 'other' }
   }
-  return undefined
+  return { path: place, kind: 'folder' }
+}
+
+/** Resolves a path inside the container to a path on this host. Returns `undefined` unless it leads to a regular file. */
+export async function fileInside(root: string, path: string): Promise<string | undefined> {
+  const found = await resolveInside(root, path)
+  return found.kind === 'file' ? join(root, found.path) : undefined
 }
 
 export async function readInside(root: string, path: string): Promise<Buffer | undefined> {

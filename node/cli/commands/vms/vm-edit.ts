@@ -21,6 +21,7 @@ import { withSlots } from './vm-disk-flags.ts'
 import { sendChanges, VM_CHANGED } from './vm-machine.ts'
 import { checkExact } from '../../exact-names.ts'
 import { mayDestroy } from '../../../rpc/exact-names.ts'
+import { isMap } from '../../../vm/spec/changed-spec.ts'
 import { confirmedChanges } from '../../losses.ts'
 
 export const vmEdit: Command = {
@@ -143,6 +144,3 @@ export function patchOf(before: Keys, after: Keys): Keys {
     }),
   )
 }
-
-const isMap = (value: unknown): value is Keys =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)

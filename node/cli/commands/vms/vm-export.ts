@@ -33,6 +33,7 @@ import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
 import { whyMisread } from '../../../vm/protection/protection.ts'
 import { isContainer, sharesKernel } from '../../../vm/runtimes.ts'
 import type { Answer } from '../../../rpc/operations.ts'
+import { isWholeTpm } from '../../../vm/firmware-state.ts'
 import { hostOf } from '../../columns/column.ts'
 
 const SPEC_FILE = 'vm.yaml'
@@ -379,9 +380,6 @@ const isWholeFlash = (bytes: Buffer): boolean =>
   bytes.toString('latin1', 40, 44) === '_FVH'
     ? bytes.readBigUInt64LE(32) <= bytes.length
     : bytes.equals(Buffer.alloc(UEFI_VARIABLES_BYTES_MAX))
-
-/** Checks that a TPM state file is complete. The header that swtpm writes ends with the length of the file. */
-const isWholeTpm = (bytes: Buffer): boolean => bytes.length > 10 && bytes.readUInt32BE(6) === bytes.length
 
 async function onFile<T>(path: string, run: () => Promise<T>): Promise<T> {
   try {

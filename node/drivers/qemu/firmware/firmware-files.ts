@@ -10,7 +10,7 @@ import { dirname, join } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
 import { TPM_STATE_BYTES_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../../protocols/limits.ts'
 import { exists, syncFolder, writeWhole } from '../../../../storage/files/system/durable.ts'
-import { packState, unpackState } from '../../../vm/firmware-state.ts'
+import { isWholeTpm, packState, unpackState } from '../../../vm/firmware-state.ts'
 import { VARIABLES_FILE } from './firmware.ts'
 
 export const TPM_FOLDER = 'tpm'
@@ -65,9 +65,6 @@ async function keepTpm(own: string): Promise<void> {
   if (isWholeTpm(state))
     await writeWhole(join(dirname(own), TPM_COPY), (copy) => copy.writeFile(state), 0o600)
 }
-
-/** Returns whether a TPM state is complete, by comparing its size with the length at the end of its header. */
-const isWholeTpm = (state: Buffer): boolean => state.length > 10 && state.readUInt32BE(6) === state.length
 
 /**
  * Repairs a TPM state that a power cut has torn.
