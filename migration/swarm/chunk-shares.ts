@@ -21,7 +21,7 @@ export function isInShare<Other extends { readonly hash: number }>(
 }
 
 /**
- * Returns a peer's weight for a chunk. The peer with the greatest weight fetches the chunk. The index counts from 1, to
- * agree with peers of older releases.
+ * Returns a peer's weight for a chunk. The peer with the greatest weight fetches the chunk. The index counts from 1, and
+ * all peers must agree on that.
  */
 export const chunkWeight = (hash: number, index: number): number => weightOf(hash, index + 1)

@@ -171,8 +171,8 @@ const GATED =
 /**
  * Returns why a host cannot run the VM, or undefined if it can.
  *
- * @param has The host's abilities. A host that has published none is of an older release, and accepts only the keys
- * which that release knows.
+ * @param has The host's abilities. A host that has published none, for example because it has just started, is trusted
+ * only with the keys that every release knows.
  */
 export function whyUnable(spec: string, has: Abilities | undefined, mesh?: MeshState): Words | undefined {
   if (has === undefined) {

@@ -34,7 +34,7 @@ const MEASURE_AGAIN_MS = 1_000
 const MEASURE_TIMEOUT_MS = 2_000
 /** A peer with a shorter round trip counts as on the same LAN, where queues are too short to be worth pacing. */
 const LAN_RTT_MS = 3
-/** A peer that sends no report for this long has an older version, or does not pace its bulk data. */
+/** A peer that sends no report for this long does not pace its bulk data. */
 const SILENT_MS = 2_000
 /**
  * The most peers with which bulk data is still paced. Peers on the LAN count too, as they use the same link. A larger

@@ -68,7 +68,7 @@ function fill(transport: Transport, channel: Channel): void {
  * Measures the download speed from a peer. Filler is requested in growing parts, because all requested bytes occupy the
  * link even after the test has closed its channel.
  *
- * `done` gets bytes per second, or undefined if the peer runs an older version or too little has arrived.
+ * `done` gets bytes per second, or undefined if too little has arrived.
  */
 export function testSpeed(
   ports: Ports,

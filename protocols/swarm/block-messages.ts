@@ -13,7 +13,7 @@
  * A source that cannot do so answers `plain`: the downloader then requests whole chunks.
  *
  * A downloader announces its support in `hello`; a source that supports blocks first answers `blocks`. Other sources
- * get none of these messages, as older peers take unknown messages for bad frames.
+ * get none of these messages.
  */
 import {
   BATCH_BYTES_MAX,
@@ -70,7 +70,7 @@ export const BLOCK_SHAPES = {
   delta: record({
     batch,
     withDictionary: boolean,
-    /** The size of the stored frames of these chunks, by which older downloaders measure what they saved. */
+    /** The size of the stored frames of these chunks. No downloader uses it, but release 0.3.0 requires it. */
     frameBytes: integer(0, 2 ** 32),
     total: integer(1, DELTA_BYTES_MAX),
     at: integer(0, DELTA_BYTES_MAX),

@@ -7,7 +7,7 @@
  *   the logs say that the moved guest is starting      is shown                                 until --timeout
  *   the logs say that the move is undecided            resumes when its source is back          AWAY_MS
  *   no peer has the job, and its peer is unreachable   may continue, if that peer is cut off    AWAY_MS
- *   no peer has the job, and its peer is back          has ended: an older peer keeps no jobs   FORGOTTEN_MS
+ *   no peer has the job, and its peer is back          has ended without a record               FORGOTTEN_MS
  *   requests time out                                  is unknown                               until --timeout
  *   this command's peer does not answer                continues, or failed with that peer      AWAY_MS
  */

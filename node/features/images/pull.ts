@@ -119,7 +119,7 @@ function* downloadAndName(context: Context, job: Job, order: PullOrder): Routine
   job.progress({ phase: 'naming', step: null, ...figures(report.logicalBytes, report.logicalBytes, report) })
   const result = { image, ...(name !== '' && { name }) }
   const known = context.agreement.site.state.images[name]
-  // A peer of an older release names a container image as a plain disk, so such a catalog entry is proposed again.
+  // An older release may have named a container image as a plain disk, so such a catalog entry is proposed again.
   const isNamed = known?.image === image && (container === undefined || known.container !== undefined)
   if (name === '' || isOlder(name) || isNamed) return result
   const entry = {

@@ -95,8 +95,8 @@ export const MOVES = {
   },
 
   /**
-   * Forecasts a move, and refuses a request that includes checks to run in the guest. Only peers of older releases send
-   * checks with this request, and they forward them for viewers as well as for operators.
+   * Forecasts a move, and refuses a request that includes checks to run in the guest. Viewers may send this request,
+   * and it does not say whether a viewer or an operator asks.
    */
   'vm.forecast'(context, call) {
     if (call.params.checks === undefined) return forecastMove(context, call)

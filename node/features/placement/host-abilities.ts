@@ -18,7 +18,7 @@ export type AbilitiesByHost = ReadonlyMap<PeerId, Abilities | undefined>
 
 /**
  * Asks the connected hosts whose samples have not arrived yet for their abilities. A host that does not answer is
- * assumed to run an older release.
+ * left out of the result.
  * @param needsBridge Whether hosts that deny a bridge are asked too. An operator may have allowed it a moment ago.
  */
 export function* learnAbilities(context: Context, needsBridge = false): Routine<AbilitiesByHost> {

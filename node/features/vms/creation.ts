@@ -99,7 +99,7 @@ export const VM_CREATION = {
       away === 'auto' &&
       call.params.spec.disks.some(({ volume = '' }) => isTaken(context.agreement.site.state, volume))
     if (away !== undefined && !isBound) return yield* createElsewhere(context, away, call.params)
-    // `site` is removed before forwarding, because a leader of an older release does not know the option.
+    // `site` is removed before forwarding, because this site is already chosen.
     const { site: _, ...params } = call.params
     yield* committedAtLeader(context, { ...call, params })
     return yield* createNew(context, params, [])

@@ -16,7 +16,7 @@ type Check = (guest: Engine, host: Platform, model: string | undefined) => strin
  * a migration, so up to ten pages of a busy server arrive with stale content.
  */
 const EMULATOR_SINCE = 9
-/** The machine type of all guests on Godwit releases that do not report a machine type. */
+/** The machine type that is assumed for a guest whose host has not named one. */
 const EARLIER_MACHINE = 'pc-q35-7.2'
 /** The suffix that a source of release 0.3.0 may append to the accelerator's name. */
 const CHECKED = ' + CPU checks'

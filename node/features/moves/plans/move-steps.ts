@@ -114,7 +114,6 @@ export const MOVE: StepKind = {
       refuse({ code: 'PEER_BUSY', peer: vm.host, what: `the move of ${vm.name}` })
     const why = limitOf(spec, 'move')
     if (why !== undefined) refuse({ code: 'MOVE_REFUSED', vm: vm.name, why })
-    // A pinned VM is refused here, because a host of an older release would move it.
     if (spec.policy === 'pinned') refuse(refusedPinned(vm.name))
     return vm.hostId
   },
