@@ -55,6 +55,8 @@ export class SimPairing {
   isFull = false
   /** If set, the host is suspended and the synchronous copies on it do not answer. */
   isAsleep = false
+  /** The time that the driver takes, on top of the usual time, to unlink a guest from its copy. */
+  slowUnpairMs = 0
   /** The ids of the copies that have become the disks of a VM. */
   readonly promoted = new Set<string>()
   /** The number of standby copies that had their writes merged into their base before they became a VM's disks. */
@@ -94,8 +96,8 @@ export class SimPairing {
 
   /** Returns the pairing port for one peer process. */
   of(life: Life): Pairing {
-    const later = <T>(done: Done<T>, run: () => Outcome<T>): void =>
-      void life.clock.after(CHANGE_MS, () => done(run()))
+    const later = <T>(done: Done<T>, run: () => Outcome<T>, extraMs = 0): void =>
+      void life.clock.after(CHANGE_MS + extraMs, () => done(run()))
     // A standby copy's catch-up that the previous peer process was driving has ended with that process.
     for (const tie of this.#ties.values()) if (tie.state === 'catching-up') tie.state = 'broken'
     return { links: this.#links(life, later), copies: this.#copiesOf(life.clock, later) }
@@ -128,16 +130,7 @@ export class SimPairing {
           return ok(void this.#tracks.set(vm, { copy, disks: [...disks] }))
         }),
       pair: (vm, address, done) => this.#pair(vm, address, life.clock, done),
-      unpair: (vm, done) =>
-        later(done, () => {
-          const tie = this.#ties.get(vm)
-          if (this.#host.hypervisor.isFrozen(vm)) return failed(illegal(vm, 'unpaired'))
-          tie?.timer?.cancel()
-          tie?.cancel?.()
-          if (tie !== undefined) this.#enter(vm, tie, 'alone')
-          this.#host.hypervisor.stall(vm, 'copy', false)
-          return ok(undefined)
-        }),
+      unpair: (vm, done) => later(done, () => this.#unpair(vm), this.slowUnpairMs),
       fence: (vm, untilMs, done) => {
         this.#fence(vm, untilMs === undefined ? undefined : life.worldMs(untilMs))
         later(done, () => ok(undefined))
@@ -192,6 +185,16 @@ export class SimPairing {
       timer.cancel()
       clock.after(0, () => done(failed({ code: 'CANCELLED', what: 'the catch-up of a copy' })))
     }
+  }
+
+  #unpair(vm: VmId): Outcome<undefined> {
+    const tie = this.#ties.get(vm)
+    if (this.#host.hypervisor.isFrozen(vm)) return failed(illegal(vm, 'unpaired'))
+    tie?.timer?.cancel()
+    tie?.cancel?.()
+    if (tie !== undefined) this.#enter(vm, tie, 'alone')
+    this.#host.hypervisor.stall(vm, 'copy', false)
+    return ok(undefined)
   }
 
   #write(vm: VmId, tie: Tie): void {
@@ -324,7 +327,7 @@ export class SimPairing {
   }
 }
 
-type Later = <T>(done: Done<T>, run: () => Outcome<T>) => void
+type Later = <T>(done: Done<T>, run: () => Outcome<T>, extraMs?: number) => void
 
 const describe = ({ atMs, id, point, vm, whole }: Held): Copy => ({
   vm,

@@ -8,17 +8,17 @@
  *   role/recover-from-minority   the loss of most voters during constant moves, and how soon a write without a quorum is refused
  *   restore                      data folders that are put back from a backup, and refused until `peer replace`
  *   failover                     clocks that drift by 10 %, and restored logs and data folders under armed VMs
+ *   leases                       late messages, restores and recoveries aimed at each rule of the lease inside a site
+ *   leases-day                   the check that upgrades, short crashes, elections and WAN cuts freeze no armed guest
  *   site-failover                late and lost messages aimed at each rule of the lease between sites, and the bound on lost writes
  *   fleets                       checks of quotas, of local changes, and that a queued command runs once
  *   addresses                    a network that runs out of addresses during recoveries
  *   follow                       a comparison of every entry that a follower receives, under constant compaction
- *
- * `leases` and `leases-month` run the rules of failover alone, and leases/truth.ts says when two guests are allowed.
  */
-import { leasesMonth } from './leases/month.ts'
-import { leases } from './leases/scenario.ts'
 import type { Scenario } from './scenario.ts'
 import { failover } from './scenarios/failover.ts'
+import { leases } from './scenarios/failover/leases.ts'
+import { quietDay } from './scenarios/failover/quiet-day.ts'
 import { fleets } from './scenarios/fleets.ts'
 import { follow } from './scenarios/follow.ts'
 import { links } from './scenarios/links.ts'
@@ -41,7 +41,7 @@ export const SCENARIOS: readonly Scenario[] = [
   failover,
   siteFailover,
   leases,
-  leasesMonth,
+  quietDay,
   recover,
   follow,
   restore,

@@ -1,12 +1,6 @@
 /** Bugs in the rules of leases and takeovers (node/features/failover/pairing/). */
 import type { Bug } from './planted.ts'
 
-const RELEASED: Bug['edits'] = {
-  'node/features/failover/pairing/host-rules.ts': [
-    [`isFree($note) && isLinked($s) &&`, `$note.state === 'behind' && isLinked($s) &&`],
-  ],
-}
-
 export const LEASE_BUGS: readonly Bug[] = [
   {
     id: 'L1',
@@ -64,17 +58,12 @@ export const LEASE_BUGS: readonly Bug[] = [
     seenIn: 'mirrors that drop a failed half before that is recorded',
     what: 'an armed guest writes without its copy before its site has recorded that',
     by: 'leases',
-    rule: 'no lost write',
-    edits: RELEASED,
-  },
-  {
-    id: 'L4b',
-    name: 'released-on-whole-peers',
-    seenIn: 'the same',
-    what: 'the same, so that the count of a guest goes back after a takeover',
-    by: 'failover',
     rule: 'counting',
-    edits: RELEASED,
+    edits: {
+      'node/features/failover/pairing/host-rules.ts': [
+        [`isFree($note) && isLinked($s) &&`, `$note.state === 'behind' && isLinked($s) &&`],
+      ],
+    },
   },
   {
     id: 'L5',
@@ -82,7 +71,7 @@ export const LEASE_BUGS: readonly Bug[] = [
     seenIn: 'reports of a replica that have no number',
     what: 'terms that arrive late arm a VM whose copy has fallen behind since',
     by: 'leases',
-    rule: 'no lost write',
+    rule: 'counting',
     edits: {
       'node/state/site-commands/failover.ts': [[`$terms.n <= (pairOf($vm)?.n ?? -1)`, `false`]],
     },
@@ -101,7 +90,7 @@ export const LEASE_BUGS: readonly Bug[] = [
     name: 'standby-stops-armed',
     seenIn: 'rolling upgrades that count on a witness',
     what: "the standby's peer stops while VMs are armed, and the witness is cut off",
-    by: 'leases-month',
+    by: 'leases',
     rule: 'no freeze',
     edits: { 'node/features/failover/roles.ts': [[`[host, standby,`, `[host,`]] },
   },

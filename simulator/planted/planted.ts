@@ -36,7 +36,6 @@ export const SIMULATIONS = {
   'site-failover': ['site-failover'],
   fleets: ['fleets'],
   leases: ['leases'],
-  'leases-month': ['leases-month'],
 } as const
 
 export type Bug = {

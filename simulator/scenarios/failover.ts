@@ -4,26 +4,18 @@
  * site's group while its other members are still running. After every event no VM runs twice and no count goes back,
  * except from a `--force` until the hosts agree again. At the end each VM runs and is armed.
  */
-import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
-import { siteGroupOf } from '../../node/state/genesis.ts'
-import { isArmed } from '../../node/state/pair-status.ts'
-import { isUnknownHost, silentIn } from '../../node/state/recovery.ts'
-import type { SiteVm } from '../../node/state/site.ts'
-import { Guests } from '../checkers/guests.ts'
+import { silentIn } from '../../node/state/recovery.ts'
 import { Cluster } from '../cluster.ts'
 import { BASE_IMAGE, baseImages } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { MERGE_MOMENTS, mergeMomentsOf } from '../merge-moments.ts'
-import { specNamed } from '../operators.ts'
-import type { Random } from '../random.ts'
-import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
-import { cutPower, kill } from './faults.ts'
+import type { Scenario } from '../scenario.ts'
+import { checks } from './failover/checks.ts'
+import { ask, create, type Desk, force, recordsOf, recover, SITE, VMS } from './failover/desk.ts'
+import { type Fault, FAULTS } from './failover/faults.ts'
 import { byHand } from './split/interventions.ts'
 
-const SITE = 'harbour'
-/** The scenario's VMs by name, each with the VMs on which it depends. */
-const VMS: Readonly<Record<string, readonly string[]>> = { db: [], web: ['db'] }
 /** The schedule of the scenario, in virtual ms. After `calm`, a run ends as soon as every VM runs and is armed. */
 const AT = {
   images: 3_000,
@@ -41,27 +33,6 @@ const LASTS_MS = [1_000, 5_000, 14_000, 20_000]
  * file. A host that never merges keeps the images that the other hosts discard.
  */
 const MERGES_MS = [5_000, 5_000, 20_000, Infinity]
-/**
- * The interval at which the guests' counters are checked. It is shorter than the time between two increments of a
- * counter.
- */
-const COUNT_MS = 50
-const LOOK_MS = 500
-/** A host may take this long to find that it has all images. */
-const FETCH_MS_MAX = 1_000
-/** The time for which a command with `--force` may still be in flight. */
-const FORCE_MS = 5_000
-
-type Desk = {
-  readonly cluster: Cluster
-  /** The hosts that run VMs, which excludes a witness. */
-  readonly hosts: readonly SimHost[]
-  readonly dice: Random
-  readonly moment: (name: string) => void
-  /** The time at which an operator last forced each VM to run on its host or its standby, by the VM's id. */
-  readonly forced: Map<string, number>
-}
-
 const COMMANDS: Readonly<Record<string, (desk: Desk, name: string, then: () => void) => void>> = {
   'move begun'(desk, name, then) {
     const to = desk.dice.pick(desk.hosts).terms.name
@@ -81,46 +52,6 @@ const COMMANDS: Readonly<Record<string, (desk: Desk, name: string, then: () => v
   'stopped and started'(desk, name, then) {
     ask(desk, 'vm.stop', { name }, then)
     desk.cluster.world.after(desk.dice.below(8_000), () => ask(desk, 'vm.start', { name }, () => {}))
-  },
-}
-
-/**
- * Injects a fault into a host.
- * @returns A function that ends the fault.
- */
-type Fault = (host: SimHost, desk: Desk) => () => void
-
-const FAULTS: Readonly<Record<string, Fault>> = {
-  'power lost': cutPower,
-  'booted alone'(host, desk) {
-    host.cutPower()
-    desk.cluster.world.after(desk.dice.below(3_000), () => host.start())
-    return desk.cluster.cutOff(host)
-  },
-  suspended: (host) => host.suspend(),
-  'peer killed': kill,
-  'peer restarted'(host) {
-    host.stop(() => {})
-    return () => host.start()
-  },
-  'peer stalled'({ peer }) {
-    peer?.life.pause()
-    return () => peer?.life.resume()
-  },
-  unplugged: (host, { cluster }) => cluster.cutOff(host),
-  'link cut one way'({ terms }, { cluster: { hosts, network }, dice }) {
-    const { id } = dice.pick(hosts.filter((each) => each.terms !== terms)).terms
-    network.cutOneWay(terms.id, id)
-    return () => network.healPair(terms.id, id)
-  },
-  'disk of copies full'({ pairing }) {
-    pairing.isFull = true
-    return () => (pairing.isFull = false)
-  },
-  'wall clock jumped'({ peer }, { dice }) {
-    const ms = dice.pick([-2, 2]) * 86_400_000
-    peer?.life.jump(ms)
-    return () => peer?.life.jump(-ms)
   },
 }
 
@@ -225,155 +156,13 @@ export const failover: Scenario = {
       })
       if (dice.chance(0.7)) world.after(dice.below(AT.lastFault - AT.faults), () => strike(INTERVENTIONS))
     })
-    return checks(desk)
+    const result = checks(desk, Object.keys(VMS), () => world.nowMs >= AT.calm)
+    return {
+      ...result,
+      end() {
+        for (const name of mergeMomentsOf(cluster.hosts)) moment(name)
+        result.end?.()
+      },
+    }
   },
-}
-
-function checks(desk: Desk): ScenarioResult {
-  const { cluster, forced, moment } = desk
-  const { world } = cluster
-  const guests = new Guests(cluster, (vm) => forced.has(vm))
-  let fetching = new Map<string, number>()
-  const look = (): void => {
-    for (const [vm, atMs] of forced) {
-      if (world.nowMs - atMs < FORCE_MS || !isAgreed(cluster, vm)) continue
-      forced.delete(vm)
-      guests.forget(vm)
-    }
-    fetching = checkStandbys(cluster, fetching)
-    world.after(LOOK_MS, look)
-    if (world.nowMs < AT.calm) return
-    for (const host of cluster.hosts) host.start()
-    for (const vm of recordsOf(cluster)) {
-      // This start is not recorded in `forced`, which would excuse a second guest. Every host has reported its VMs, so
-      // the start must not lead to a second guest.
-      const params = { name: vm.name, force: needsOperator(cluster, vm) }
-      if (params.force || vm.wanted === 'stopped') ask(desk, 'vm.start', params, () => {})
-    }
-    if (whyUnwell(desk, guests) === undefined) world.finish()
-  }
-  look()
-  const counted = { atMs: 0, changes: 0 }
-  return {
-    check() {
-      guests.check()
-      if (world.changes === counted.changes && world.nowMs - counted.atMs < COUNT_MS) return
-      Object.assign(counted, { atMs: world.nowMs, changes: world.changes })
-      guests.count()
-    },
-    end() {
-      if (cluster.hosts.some(({ pairing }) => pairing.promoted.size > 0)) moment('taken over')
-      for (const name of mergeMomentsOf(cluster.hosts)) moment(name)
-      const why = whyUnwell(desk, guests)
-      if (why !== undefined) throw new Violation('armed again', why)
-    },
-  }
-}
-
-/**
- * Checks that a host which has taken a VM over from its synchronous copy does not wait for images from another peer.
- * The final checks would miss such a wait, because the lost host returns later.
- * @param since The result of the last call.
- * @returns For each host and VM that waits for images, the time at which the wait began.
- */
-function checkStandbys({ hosts, world }: Cluster, since: ReadonlyMap<string, number>): Map<string, number> {
-  const waiting = new Map<string, number>()
-  for (const { node, terms } of hosts)
-    for (const { name, origin, vm } of node?.context.vms.grants() ?? []) {
-      if (origin?.isCopy !== true || node?.context.vms.view(vm)?.state !== 'fetching') continue
-      const what = `${terms.name} waits for images to start ${name} from its copy`
-      const sinceMs = since.get(what) ?? world.nowMs
-      if (world.nowMs - sinceMs >= FETCH_MS_MAX) throw new Violation('armed in vain', what)
-      waiting.set(what, sinceMs)
-    }
-  return waiting
-}
-
-/**
- * Returns whether a VM needs `vm start --force`. That is so if its host was replaced, and waits only for hosts that may
- * have joined after the log was saved (docs/guides/quorum.md).
- */
-function needsOperator({ hosts }: Cluster, { host, id }: SiteVm): boolean {
-  const context = hosts.find(({ terms }) => terms.id === host)?.node?.context
-  if (context?.unconfirmedGrants.whyUnconfirmed(id)?.endsWith('vm start --force') !== true) return false
-  return silentIn(context.agreement.site.state).every((peer) => peer === host || isUnknownHost(peer))
-}
-
-function whyUnwell({ cluster, forced }: Desk, guests: Guests): string | undefined {
-  const records = recordsOf(cluster)
-  if (records.length < Object.keys(VMS).length) return 'a VM is missing'
-  for (const { host, id, name } of records) {
-    const { node, terms } = cluster.hosts.find((each) => each.terms.id === host) as SimHost
-    const mark = node?.context.pairs.host.markOf(id)
-    if (!guests.running().some((guest) => guest.vm === id && guest.host === terms.name))
-      return `${name} does not run on ${terms.name}: ${node?.context.vms.view(id)?.why}`
-    if (mark?.state !== 'armed') return `the copy of ${name} is ${mark?.state}: ${mark?.why}`
-    if (forced.has(id) || !isAgreed(cluster, id)) return `the hosts do not agree about ${name}`
-  }
-  return undefined
-}
-
-/**
- * Returns whether the hosts agree about a VM. All peers must have the same generation of the log and the same epoch of
- * the VM. Only the recorded host may have a grant, and it must agree with the log on whether the VM's automatic
- * failover is armed.
- */
-function isAgreed({ hosts }: Cluster, vm: string): boolean {
-  const generation = hosts[0]?.node?.context.agreement.site.generation
-  const epochs = new Set(hosts.map(({ node }) => String(node?.context.agreement.site.state.vms[vm]?.epoch)))
-  if (epochs.size > 1) return false
-  return hosts.every(({ node, terms }) => {
-    if (node === undefined || node.context.agreement.site.generation !== generation) return false
-    const { agreement, pairs, vms } = node.context
-    const record = agreement.site.state.vms[vm]
-    if (record?.host !== terms.id) return vms.grantOf(vm) === undefined
-    return isArmed(agreement.site.state, record) === (pairs.host.markOf(vm)?.state === 'armed')
-  })
-}
-
-const recordsOf = ({ hosts }: Cluster): SiteVm[] =>
-  Object.values(hosts[0]?.node?.context.agreement.site.state.vms ?? {})
-
-/** Creates the VMs one after the other, and retries each until it exists. */
-function create(desk: Desk, [name, ...rest]: readonly string[]): void {
-  if (name === undefined) return
-  const { cluster, dice, hosts } = desk
-  if (recordsOf(cluster).some((vm) => vm.name === name)) return create(desk, rest)
-  // Each VM's disk has a different size. Otherwise its standby copy would be made from an image that is never
-  // discarded, because the image has a name or the other VM uses it.
-  const disks = [{ image: BASE_IMAGE.name, sizeMiB: 1 + rest.length }]
-  const spec = {
-    ...specNamed(name),
-    disks,
-    dependsOn: VMS[name],
-    failover: 'automatic',
-    protect: { rpo: '0' },
-  }
-  ask(desk, 'vm.create', { spec, host: dice.pick(hosts).terms.name }, () => {})
-  cluster.world.after(LOOK_MS, () => create(desk, [name, ...rest]))
-}
-
-const recover = (host: SimHost): void =>
-  byHand(host, (up) => host.recover(siteGroupOf({ siteName: SITE }), up))
-
-function force({ cluster, dice, forced, hosts, moment }: Desk, vm: string): void {
-  const { node, peer } = dice.pick(hosts)
-  if (node === undefined) return
-  const { copies, host, standby } = node.context.pairs
-  peer?.life.run(() => {
-    if (!host.isWaiting(vm) && copies.of(vm) === undefined) return
-    forced.set(vm, cluster.world.nowMs)
-    moment('forced')
-    if (host.isWaiting(vm)) host.force(vm, () => {})
-    else standby.takeByForce(vm, () => {})
-  })
-}
-
-/** Calls an operation at a random peer, if that peer is running. Calls `then` only after a success. */
-function ask<T>({ cluster, dice }: Desk, method: Method, params: object, then: (answer: T) => void): void {
-  const host = dice.pick(cluster.hosts)
-  const filled = OPERATIONS[method].params.parse(params) as object
-  host.peer?.life.run(() =>
-    cluster.ask<T>(host, method, filled, (outcome) => outcome.ok && then(outcome.value)),
-  )
 }

@@ -1,8 +1,8 @@
 /** A site of two hosts and a witness with an armed VM: how long a takeover and a stall take, and what the copy costs. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LEASE_RENEW_MS } from '../../protocols/limits.ts'
-import { leasesMonth } from '../../simulator/leases/month.ts'
 import { runSeed } from '../../simulator/scenario.ts'
+import { quietDay } from '../../simulator/scenarios/failover/quiet-day.ts'
 import { type Peer, until } from '../e2e/support.ts'
 import { Site, VM } from '../faults/failover/site.ts'
 import type { GuestKind } from '../faults/failover/vm-lab.ts'
@@ -18,14 +18,17 @@ const WRITING_MS = 10_000
 
 const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
   month({ quick }) {
-    const months = Array.from({ length: quick ? 1 : 10 }, (_, at) =>
-      runSeed(leasesMonth, { seed: at + 1, peers: 3 }, () => 0),
+    const days = Array.from({ length: quick ? 3 : 30 }, (_, at) =>
+      runSeed(quietDay, { seed: at + 1, peers: 3 }, () => 0),
     )
-    const broken = months.find(({ ok, counts }) => !ok && !counts['freezes'])
+    const failed = days.filter(({ ok }) => !ok)
+    const broken = failed.find(({ why }) => !why.startsWith('no freeze'))
     if (broken !== undefined) throw new Error(`seed ${broken.seed}: ${broken.why}`)
-    const freezes = months.reduce((sum, { counts }) => sum + (counts['freezes'] ?? 0), 0)
     return Promise.resolve([
-      lower('month', `in ${months.length} simulated months`, freezes, 'freezes', { must: 0, aim: 0 }),
+      lower('month', `with a freeze, of ${days.length} simulated`, failed.length, 'days', {
+        must: 0,
+        aim: 0,
+      }),
     ])
   },
 

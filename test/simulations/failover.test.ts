@@ -1,17 +1,16 @@
 import test from 'ava'
 import { long } from '../tier.ts'
-import { seedsHold, seedsReachAll } from './seeds.ts'
+import { seedsReachAll } from './seeds.ts'
 
 test('leases: seeds hold, and reach every moment', (t) => {
-  // 4753: a take by force in a log that gives way. 23454: a waiver after a take by force that was lost.
-  // 85029: such a take after a waiver. 25, 36: a replaced peer joins a later generation.
-  // 1748: a restored folder and a recovered log have both lost a take.
-  const kept = [...Array.from({ length: 20 }, (_, index) => index + 1), 25, 36, 1_748, 4_753, 23_454, 85_029]
-  seedsReachAll(t, { scenario: 'leases', peers: 3, seeds: 2_000, kept })
+  // Seeds 1 to 15 play one plot each. These pin what the tables of test/node/features/failover/rules.test.ts cannot:
+  // 7: a restored standby closes its copy. 11: a slow driver. 14: a waiver outlasts a forced takeover.
+  // 15: a takeover that a restored folder and a recovered log have both lost.
+  seedsReachAll(t, { scenario: 'leases', peers: 3, seeds: 45, kept: [7, 11, 14, 15] })
 })
 
-long('leases: a month without the failure of a host freezes no guest', (t) => {
-  t.deepEqual(seedsHold(t, { scenario: 'leases-month', peers: 3, seeds: 5 }), [])
+long('leases-day: days without the failure of a host freeze no guest', (t) => {
+  seedsReachAll(t, { scenario: 'leases-day', peers: 3, seeds: 10 })
 })
 
 test('failover: seeds hold, and reach every moment', (t) => {

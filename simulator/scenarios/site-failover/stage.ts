@@ -90,7 +90,7 @@ export function delayProposals(
 
 /** Delays the answers to one kind of request of a host's present peer. The requests are lost if `delayMs` is Infinity. */
 export function delayAnswers(
-  { mends }: Stage,
+  { mends }: Pick<Stage, 'mends'>,
   { node, peer }: SimHost,
   name: string,
   delayMs: number,

@@ -1,6 +1,6 @@
 /**
  * Defines the ports that a pair's host and standby need from their peer. node/features/failover/setup.ts implements
- * them, and simulator/leases/ has a model of them.
+ * them.
  */
 import type { Clock, Dice } from '../../../../protocols/clock.ts'
 import type { Epoch } from '../../../../protocols/epoch.ts'
