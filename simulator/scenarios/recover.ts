@@ -6,23 +6,19 @@
  */
 import { type Routine, sleep } from '../../node/base/routine.ts'
 import { Guests } from '../checkers/guests.ts'
-import { Cluster, type GroupName } from '../cluster.ts'
-import { baseImages } from '../guest.ts'
+import type { Cluster, GroupName } from '../cluster.ts'
 import type { SimHost } from '../host.ts'
-import { Operators, specNamed } from '../operators.ts'
+import { type Operators, specNamed } from '../operators.ts'
 import { compareEpochs, compareHomes, type Epoch } from '../../protocols/epoch.ts'
-import { votersOf } from '../../protocols/raft/configuration.ts'
-import { peerOf } from '../../protocols/raft/member.ts'
 import type { Random } from '../random.ts'
 import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
 import type { PeerView, VmView } from '../../node/rpc/views.ts'
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
+import { FOUNDERS, HARBOUR, movingVms } from './moving-vms.ts'
 
-const HARBOUR = 'harbour'
-const VMS = 12
-const VOTERS = 3
 /** The schedule of the scenario, in virtual ms. There are no faults and no commands after `faultsEnd`. */
-const AT = { images: 8_500, vms: 9_500, moves: 16_000, cut: 18_000, faultsEnd: 52_000 }
+const AT = { cut: 18_000, faultsEnd: 52_000 }
+const MOVE_MS = { least: 150, range: 300 }
 /**
  * The survivor misses commits for `MISSES_MS`. The other voters then lose power, the survivor is recovered after
  * `OFF_MS`, and the other voters return `BACK_MS` later.
@@ -69,23 +65,8 @@ export const recover: Scenario = {
   ],
 
   run(world, peers, moment) {
-    const sites = [
-      { name: HARBOUR, peers: Math.max(VOTERS + 1, peers - 3) },
-      { name: 'hill', peers: 3 },
-    ]
-    const images = baseImages(world.seed, { chunks: 64, dataChunks: 24 })
-    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders: VOTERS })
-    const operators = new Operators(cluster, moment)
-    cluster.form(() => moment('formed'))
-    world.after(AT.images, () => sites.forEach(({ name }) => operators.importImage(name)))
-    for (let n = 0; n < VMS; n++) world.after(AT.vms + 50 * n, () => operators.createVm(`vm-${n}`))
-    const dice = world.random('nemesis')
-    for (let at = AT.moves; at < AT.faultsEnd; at += 150 + dice.below(300)) {
-      world.after(at, () => {
-        if (dice.chance(0.4)) operators.moveBetweenSites(sites.map(({ name }) => name))
-        else operators.moveInside(HARBOUR)
-      })
-    }
+    const moves = { dice: world.random('nemesis'), gapMs: MOVE_MS, untilMs: AT.faultsEnd }
+    const { cluster, operators } = movingVms(world, peers, moment, moves)
     const lossDice = world.random('loss')
     const group = lossDice.chance(0.5) ? 'mesh' : 'site'
     const stage: Stage = { cluster, operators, moment, group }
@@ -104,12 +85,8 @@ type Stage = {
 
 /** Returns the voters of the mesh's group, or of the group of the site harbour, as the group's leader records them. */
 function votersOfGroup(cluster: Cluster, group: GroupName): SimHost[] {
-  const hosts = group === 'mesh' ? cluster.hosts : cluster.hostsOf(HARBOUR)
-  const status = hosts
-    .map(({ node }) => node?.context.agreement[group].status())
-    .find((each) => each?.role === 'leader')
-  const peers = new Set(status === undefined ? [] : votersOf(status.configuration).map(peerOf))
-  return hosts.filter(({ terms }) => peers.has(terms.id))
+  const leader = cluster.leader(group)
+  return leader === undefined ? [] : cluster.voters(group, leader)
 }
 
 function* lose(stage: Stage, dice: Random): Routine {
@@ -118,7 +95,7 @@ function* lose(stage: Stage, dice: Random): Routine {
   yield* sleep(AT.cut)
   // The scenario waits until the group has all its voters, because an election or a replacement of a voter may be in
   // progress.
-  while (votersOfGroup(cluster, group).length < VOTERS) yield* sleep(500)
+  while (votersOfGroup(cluster, group).length < FOUNDERS) yield* sleep(500)
   const voters = votersOfGroup(cluster, group)
   const survivor = dice.pick(voters)
   let others = voters.filter((host) => host !== survivor)

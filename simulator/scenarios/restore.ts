@@ -6,18 +6,16 @@
  */
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import { Guests } from '../checkers/guests.ts'
-import { Cluster } from '../cluster.ts'
-import { baseImages } from '../guest.ts'
+import type { Cluster } from '../cluster.ts'
 import type { SimHost } from '../host.ts'
 import type { SimPeer } from '../network/network.ts'
-import { Operators } from '../operators.ts'
+import type { Operators } from '../operators.ts'
 import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
+import { MOVES_AT_MS, movingVms } from './moving-vms.ts'
 
-const HARBOUR = 'harbour'
-const VMS = 12
-const FOUNDERS = 3
-/** The schedule of the scenario, in virtual ms. There are no faults and no commands after `faultsEnd`. */
-const AT = { images: 8_500, vms: 9_500, moves: 16_000, faultsEnd: 62_000 }
+/** The virtual time after which there are no faults and no moves. */
+const FAULTS_END_MS = 62_000
+const MOVE_MS = { least: 300, range: 500 }
 /**
  * One host is restored every `TURN_MS`. Its backup is `OLD_MS` old when it fails, and the restored peer is refused for
  * `REFUSED_MS` before it is replaced.
@@ -68,27 +66,13 @@ export const restore: Scenario = {
   ],
 
   run(world, peers, moment) {
-    const sites = [
-      { name: HARBOUR, peers: Math.max(FOUNDERS + 1, peers - 3) },
-      { name: 'hill', peers: 3 },
-    ]
-    const images = baseImages(world.seed, { chunks: 64, dataChunks: 24 })
-    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders: FOUNDERS })
     const known = (name: string): void => (restore.moments.includes(name) ? moment(name) : undefined)
-    const operators = new Operators(cluster, known)
-    cluster.form(() => moment('formed'))
-    world.after(AT.images, () => sites.forEach(({ name }) => operators.importImage(name)))
-    for (let n = 0; n < VMS; n++) world.after(AT.vms + 50 * n, () => operators.createVm(`vm-${n}`))
     const dice = world.random('nemesis')
-    for (let at = AT.moves; at < AT.faultsEnd; at += 300 + dice.below(500)) {
-      world.after(at, () => {
-        if (dice.chance(0.4)) operators.moveBetweenSites(sites.map(({ name }) => name))
-        else operators.moveInside(HARBOUR)
-      })
-    }
-    for (let at = AT.faultsEnd; at < AT.faultsEnd + 15_000; at += CANCELS_MS)
+    const moves = { dice, gapMs: MOVE_MS, untilMs: FAULTS_END_MS }
+    const { cluster, operators } = movingVms(world, peers, known, moves)
+    for (let at = FAULTS_END_MS; at < FAULTS_END_MS + 15_000; at += CANCELS_MS)
       world.after(at, () => operators.cancelAll())
-    for (let at = AT.moves; at + TURN_MS < AT.faultsEnd; at += TURN_MS)
+    for (let at = MOVES_AT_MS; at + TURN_MS < FAULTS_END_MS; at += TURN_MS)
       world.after(at, () => turnBack(cluster, operators, dice.pick(cluster.hosts), moment))
     return { ...checks(cluster, operators), counts: () => operators.counts() }
   },
