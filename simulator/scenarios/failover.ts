@@ -3,6 +3,8 @@
  * fail and disks fill, while operators move, snapshot, restore, stop and start the VMs, force them, and recover the
  * site's group while its other members are still running. After every event no VM runs twice and no count goes back,
  * except from a `--force` until the hosts agree again. At the end each VM runs and is armed.
+ *
+ * In even seeds guests also crash, failover is turned off and on, and the messages of pairs come late or twice.
  */
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { silentIn } from '../../node/state/recovery.ts'
@@ -13,7 +15,7 @@ import { MERGE_MOMENTS, mergeMomentsOf } from '../merge-moments.ts'
 import type { Scenario } from '../scenario.ts'
 import { checks } from './failover/checks.ts'
 import { ask, create, type Desk, force, recordsOf, recover, SITE, VMS } from './failover/desk.ts'
-import { type Fault, FAULTS } from './failover/faults.ts'
+import { type Fault, FAULTS, PAIR_FAULTS } from './failover/faults.ts'
 import { byHand } from './split/interventions.ts'
 
 /** The schedule of the scenario, in virtual ms. After `calm`, a run ends as soon as every VM runs and is armed. */
@@ -116,7 +118,7 @@ export const failover: Scenario = {
     'taken over',
     'forced',
     ...MERGE_MOMENTS,
-    ...Object.keys({ ...COMMANDS, ...FAULTS, ...INTERVENTIONS }),
+    ...Object.keys({ ...COMMANDS, ...FAULTS, ...PAIR_FAULTS, ...INTERVENTIONS }),
   ],
 
   run(world, peers, moment) {
@@ -150,6 +152,7 @@ export const failover: Scenario = {
     world.after(AT.faults, () => {
       ask(desk, 'raft.snapshot.save', { group: 'site', path: 'site.snap' }, () => {})
       repeat(FAULT_GAPS_MS, () => strike(FAULTS))
+      if (world.seed % 2 === 0) repeat(FAULT_GAPS_MS, () => strike(PAIR_FAULTS))
       repeat(COMMAND_GAPS_MS, () => {
         const [name, command] = dice.pick(Object.entries(COMMANDS))
         command(desk, dice.pick(Object.keys(VMS)), () => moment(name))

@@ -9,6 +9,7 @@
 import { isArmed } from '../../../node/state/pair-status.ts'
 import { isUnknownHost, silentIn } from '../../../node/state/recovery.ts'
 import type { SiteVm } from '../../../node/state/site.ts'
+import { specOf } from '../../../node/vm/spec/stored-spec.ts'
 import { Guests } from '../../checkers/guests.ts'
 import type { Cluster } from '../../cluster.ts'
 import type { SimHost } from '../../host.ts'
@@ -49,6 +50,8 @@ export function checks(desk: Desk, names: readonly string[], isCalm: () => boole
       // the start must not lead to a second guest.
       const params = { name: vm.name, force: needsOperator(cluster, vm) }
       if (params.force || vm.wanted === 'stopped') ask(desk, 'vm.start', params, () => {})
+      if (specOf(vm).failover === 'manual')
+        ask(desk, 'vm.protect', { name: vm.name, failover: 'automatic' }, () => {})
     }
     if (whyUnwell(desk, names, guests) === undefined) world.finish()
   }
