@@ -140,6 +140,8 @@ const INSTALL = ['apt-get', 'install', '-y', '--no-install-recommends']
 const PACKAGE = '/root/godwit.deb'
 const NEXT = '/root/next.deb'
 const VERSIONS = 'usr/lib/godwit-versions'
+/** This script stands in for the command of a peer whose groups are at level 39. */
+const BELOW_BASELINE = `#!/bin/sh\n/usr/bin/godwit "$@" | sed -E 's/ [0-9]+$/ 39/'\n`
 const WITHOUT_RECOMMENDED = "echo 'APT::Install-Recommends false;' >/etc/apt/apt.conf.d/lean"
 
 const logs = (host: Host, text: string): Promise<unknown> =>
@@ -161,15 +163,26 @@ for (const suite of ['bookworm', 'trixie'])
     const { pids } = host.guest()
     const first = await host.life()
 
+    writeNextPackage(join(machine.root, PACKAGE), join(machine.root, NEXT))
+    const versions = (): string[] => readdirSync(join(machine.root, VERSIONS)).sort()
+
+    // dpkg undoes an upgrade that preinst refuses, and leaves the installed version whole.
+    const installed = async () => [versions(), await host.do('dpkg-query', '--status', 'godwit')]
+    const before = await installed()
+    mkdirSync(join(machine.root, 'root/below'))
+    writeFileSync(join(machine.root, 'root/below/godwit'), BELOW_BASELINE, { mode: 0o755 })
+    const refused = await machine.run(['sh', '-c', `PATH=/root/below:$PATH dpkg --install ${NEXT}`])
+    t.is(refused.code, 1)
+    t.regex(refused.err, /group mesh is below feature level 45[^]*the running peer was not replaced/)
+    t.deepEqual(await installed(), before)
+
     // A job holds back the restart, so the peer runs on beside the files of the next version.
     const slowly = 'until [ -e /root/go ]; do sleep 0.2; done | godwit image import held -'
     await host.do('systemd-run', '--quiet', 'sh', '-c', slowly)
     await until('the job to run', async () =>
       (await host.do('godwit', 'job', 'list', '-o', 'json')).includes('"held"'),
     )
-    writeNextPackage(join(machine.root, PACKAGE), join(machine.root, NEXT))
     await host.do(...INSTALL, NEXT)
-    const versions = (): string[] => readdirSync(join(machine.root, VERSIONS)).sort()
     t.is(versions().length, 4, `two versions and two links: ${versions().join(' ')}`)
     await host.do('godwit', 'image', 'import', 'late', '/root/guest.raw')
     await host.counts(await host.create('late'))
