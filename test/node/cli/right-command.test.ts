@@ -44,6 +44,9 @@ test('vm restore --from takes a VM back, copies it, and creates it again', (t) =
     await run('vm set web --cpus 2')
     await run('vm restore web --from /nas --plain --yes')
     t.is(await cpus(), 'web,1')
+    const booted = await type('vm restore web --from /nas --no-memory --yes --verbose')
+    t.is(booted.code, 0, booted.err)
+    t.regex(booted.err, /^vm\.restore: /m, 'only this request can leave the memory out')
     await run('vm restore web --from /nas --as old')
     t.deepEqual((await vms()).map(({ name }) => name).toSorted(), ['old', 'web'])
 

@@ -167,10 +167,10 @@ export async function restoreBackup(session: Session, path: string): Promise<num
   if (order.as !== undefined && order.to !== undefined)
     usage('--as makes its copy at this site, and takes no --to')
   await openRepository(session, path, false)
-  // This command drives the restore itself if it may need a confirmation or have to sign a request, because a job can do
-  // neither.
+  // This command drives the restore itself if it may need a confirmation, have to sign a request, or leave the saved
+  // memory out, because the peer's job does none of that.
   const mayAsk = !session.has('yes') && order.as === undefined
-  const needsCommand = mayAsk || keyFileOf(session) !== undefined
+  const needsCommand = mayAsk || keyFileOf(session) !== undefined || session.values['memory'] === false
   if (!needsCommand) return finishRecovery(session, (await session.get('backup.recover', order)).job)
   const { job } = await session.get('backup.restore', order)
   const end = await follow(session, job, { needsCommand: false })
