@@ -5,7 +5,8 @@
  *
  * With `--packages` it installs only npm packages, because type checks and simulations run without QEMU. `--long` adds
  * the tools that only drills and benchmarks need, and `--disks` the tools that `npm run faults -- disks` needs.
- * `--nfs` adds the tools for that command's option of the same name, and `--models` the model checker Spin.
+ * `--nfs` adds the tools for that command's option of the same name, `--models` the model checker Spin, and
+ * `--browser` Chromium.
  *
  * It exits with 0, or with 2 and one line on stderr that says what to install.
  */
@@ -49,7 +50,6 @@ const TOOLS = [
         ['swtpm_setup', 'swtpm-tools'],
         ['/usr/libexec/tangd', 'tang-common'],
         ['jq', 'jq'],
-        ...(process.env.CHROMIUM === undefined ? [['chromium', 'chromium']] : []),
         ['podman', 'podman'],
         ['docker-compose', 'docker-compose'],
         ['buildah', 'buildah'],
@@ -77,6 +77,10 @@ const TOOLS = [
         ['qemu-system-aarch64', 'qemu-system-arm'],
         ...(process.arch === 'x64' ? [['linux.uml', 'user-mode-linux']] : []),
       ]
+    : []),
+  ...(['--browser', '--long'].some((flag) => process.argv.includes(flag)) &&
+  process.env.CHROMIUM === undefined
+    ? [['chromium', 'chromium']]
     : []),
   ...(process.argv.includes('--nfs')
     ? [

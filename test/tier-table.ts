@@ -49,7 +49,6 @@ const TABLE: Table = {
     'node/observation/alerts/{coverage,delivery,targets}',
     'node/observation/write-check',
     'node/toolkit/{namesakes,peer-names,resolver}',
-    'pairs/simulated',
     'protocols/{membership/cluster,raft/timing,rate/delay-based-rate}',
     'protocols/roles/{properties,roles,sides}',
     'simulator/{planted/planted,raft/scenarios,scenario,study/questions,swarm/simulation}',
@@ -58,6 +57,8 @@ const TABLE: Table = {
   long: [
     '{drills,kvm,models,transfers,upgrade}/',
     'docs/commands',
+    // CI runs this file as `test:pairs`.
+    'pairs/simulated',
     // Real peers for what other files test with fewer processes.
     'e2e/{acknowledged,disk-full,first-release,images,join,loopback,replaced-alone,startup,unwritable-host}',
     'lab/{lab,nat}',

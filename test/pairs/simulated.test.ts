@@ -4,18 +4,13 @@ import type { SimHost } from '../../simulator/host.ts'
 import { coveringCases } from './cases.ts'
 import { play } from './play.ts'
 import { simulated } from './simulated.ts'
-import { longSerial } from '../tier.ts'
-
-/** Moves take most of the time, so one stands for the others in the integration tier. CI runs all, as `test:pairs`. */
-const isLongOnly = (action: string): boolean =>
-  /\bmove|^drain./.test(action) && !action.startsWith('live move to another site')
 
 /** A standby drops its copy, and the user data with it, at its next look after the deletion of the VM. */
 const hasDroppedCopies = ({ node }: SimHost): boolean =>
   node?.context.pairs.copies.all().every(({ vm }) => vm in node.context.agreement.site.state.vms) ?? true
 
 for (const [action, cases] of Map.groupBy(coveringCases(), (each) => each.action))
-  (isLongOnly(action) ? longSerial : test.serial)(action, async (t) => {
+  test.serial(action, async (t) => {
     const faults = await simulated(async (stage) => {
       const found = await play(stage, cases)
       await stage.until('standbys to drop their copies', () => stage.cluster.hosts.every(hasDroppedCopies))

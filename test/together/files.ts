@@ -36,7 +36,6 @@ export const processes = (): string[] => globSync('test/together/process-*.ts', 
 
 /** Seconds of CPU, where they are 3 or more. They only balance the processes, so they may be rough. */
 const SECONDS: Readonly<Record<string, number>> = {
-  'pairs/simulated': 22,
   'simulator/raft/scenarios': 13,
   'node/features/moves/live': 9,
   'migration/swarm/swarm': 7,

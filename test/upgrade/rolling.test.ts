@@ -1,13 +1,13 @@
 /**
- * A site of three real peers is upgraded from the last release while a VM runs on one of them.
- * `godwit peer restart` is typed on several hosts at once, and one host is rolled back on the way. `npm run test:upgrade`.
+ * A site of three real peers is upgraded from the last release while a guest writes to its disk on one of them.
+ * `godwit peer restart` is typed on several hosts at once, and one host is rolled back on the way. CI runs this file.
  */
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import type { GroupView, PeerView } from '../../node/rpc/views.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
-import { counted, createGuest, guestsOn, importGuest, newest } from '../e2e/guests.ts'
+import { counted, createGuest, guestsOn, importGuest, newest, printed } from '../e2e/guests.ts'
 import { LAUNCHER, Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { FIFTH, launcherOf } from './released.ts'
 
@@ -41,7 +41,8 @@ async function installs(mesh: Mesh, peer: Peer, launcher: string): Promise<void>
 long(
   'three impatient operators upgrade a site, and one rolls back: it always has a majority, and its VM runs on',
   async (t) => {
-    t.timeout(900_000)
+    // The first run also installs the release.
+    t.timeout(30 * 60_000)
     const mesh = new Mesh()
     t.teardown(() => mesh.close())
     const older = launcherOf(FIFTH)
@@ -104,5 +105,14 @@ long(
         [],
       )
     }
+
+    // The guest writes each count before it prints it, so its next boot shows whether its disk has lost a write.
+    must(await mesh.godwit(host, ['vm', 'stop', 'counter', '--kill']))
+    const counts = printed(host, vm.id).map(({ count }) => count)
+    t.deepEqual(counts, [...counts.keys()], 'the guest has booted once, and has left out no count')
+    must(await mesh.godwit(host, ['vm', 'start', 'counter']))
+    await counted(host, vm.id, counts.length + 1)
+    const boot = printed(host, vm.id).findLast(({ kind }) => kind === 'boot')
+    t.true((boot?.count ?? 0) >= counts.length - 1)
   },
 )
