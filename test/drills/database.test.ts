@@ -5,8 +5,8 @@
 import test from 'ava'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { must, type Peer, until } from '../e2e/support.ts'
-import { Client } from '../faults/server/client.ts'
-import { openScene, SERVER, VM } from '../faults/server/scene.ts'
+import { Client } from '../lab/database-client.ts'
+import { openScene, SERVER, VM } from '../lab/bridged-server.ts'
 
 /** For the first point, and for a boot under TCG. */
 const STEP_MS = 15 * 60_000

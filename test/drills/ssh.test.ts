@@ -3,7 +3,7 @@ import { appendFileSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import { must, type Ran, type RunOptions, until } from '../e2e/support.ts'
-import { allowingBridges } from '../faults/server/scene.ts'
+import { allowingBridges } from '../lab/bridged-server.ts'
 import { openSites, type Sites } from '../lab/sites.ts'
 
 /** Several windows of a stream. */

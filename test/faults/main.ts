@@ -3,9 +3,7 @@
  * move at one of its steps (plan.ts). Prints one line for each, and a summary. `--only` repeats those whose line has this text;
  * `--meshes` strikes in several meshes at once, because most of the time is waiting.
  *
- * `npm run faults -- server [--count N] [--seed S]`: moves a Debian server that a client writes to (server/moves.ts).
- *
- * `npm run faults -- database [--count MIB] [--package FILE]`: PostgreSQL writes 1 GiB, moves live and back, and is taken over (database/life.ts).
+ * `npm run faults -- database [--count MIB] [--package FILE]`: PostgreSQL writes 1 GiB, is killed, moves, and is taken over (database/life.ts).
  *
  * `npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]`: strikes a site with an armed VM (failover/strikes.ts).
  *
@@ -22,7 +20,6 @@ import { inject, type Result } from './inject.ts'
 import { keepLogs } from './kept-logs.ts'
 import { type Injection, type Mode, nameOf, plan, type Scope } from './plan.ts'
 import { openScene, type Scene } from './scene.ts'
-import { moveServer } from './server/moves.ts'
 import { liveDatabase } from './database/life.ts'
 import { strikeSites } from './failover/strikes.ts'
 import { liveWeeks } from './chain/week.ts'
@@ -31,12 +28,11 @@ import { useQemu10 } from '../guest/qemu-10.ts'
 
 const USAGE =
   'npm run faults -- migrate [--count N] [--seed S] [--mode live|cold] [--only TEXT] [--meshes N]\n' +
-  'npm run faults -- server [--count N] [--seed S]\n' +
   'npm run faults -- database [--count MIB] [--package FILE]\n' +
   'npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]\n' +
   'npm run faults -- chain [--count N] [--seed S] [--only TEXT] [--hours N] [--package FILE]\n' +
   'npm run faults -- disks [--seed S] [--minutes N] [--ci]; `disks --help` lists more\n'
-const COUNTS = { migrate: 200, server: 20, database: 1_024, failover: 100, chain: 1 }
+const COUNTS = { migrate: 200, database: 1_024, failover: 100, chain: 1 }
 /** Of moves that end before their fault can strike. */
 const TRIES_MAX = 3
 /** Each has three hosts, which take 400 MiB. */
@@ -55,7 +51,6 @@ async function main(args: readonly string[]): Promise<number> {
   useQemu10()
   if (subject === 'chain') return liveWeeks(order, print)
   if (subject === 'failover') return (await strikeSites(order, print)) ? 0 : 1
-  if (subject === 'server') return (await moveServer(seed, count, print)) ? 0 : 1
   if (subject === 'database') return (await liveDatabase(order, print)) ? 0 : 1
   const dice = random(seed, 'destinations')
   const all = plan(seed, count, mode).map((injection, index) => ({

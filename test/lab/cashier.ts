@@ -1,7 +1,7 @@
 /** Inserts rows into the database of a shop's till (shops.ts), and connects again whenever that is gone. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Peer, until } from '../e2e/support.ts'
-import { Client } from '../faults/server/client.ts'
+import { Client } from './database-client.ts'
 
 const PAUSE_MS = 200
 

@@ -5,8 +5,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { PointView } from '../../../node/rpc/operations/points.ts'
 import { must, type Peer, until } from '../../e2e/support.ts'
-import { Client } from '../../faults/server/client.ts'
-import { openScene, SERVER, VM } from '../../faults/server/scene.ts'
+import { Client } from '../../lab/database-client.ts'
+import { openScene, SERVER, VM } from '../../lab/bridged-server.ts'
 import { type Row, row } from '../bench.ts'
 
 const LINK = { rateMbit: 5, rttMs: 80 }

@@ -2,7 +2,7 @@
 import { dirname, join } from 'node:path'
 import test from 'ava'
 import { until } from '../../e2e/support.ts'
-import { allowingBridges } from '../../faults/server/scene.ts'
+import { allowingBridges } from '../../lab/bridged-server.ts'
 import { busyboxImage, systemRoot } from '../../lab/container-images.ts'
 import { useOwnGroups } from '../../lab/control-groups.ts'
 import { openSites, type Sites } from '../../lab/sites.ts'

@@ -9,7 +9,7 @@ import { type Ran, until } from '../../e2e/support.ts'
 import { qemu10 } from '../../guest/qemu-10.ts'
 import { busyboxImage, systemRoot } from '../../lab/container-images.ts'
 import { openSites, type Sites, SUBNET } from '../../lab/sites.ts'
-import { allowingBridges } from '../../faults/server/scene.ts'
+import { allowingBridges } from '../../lab/bridged-server.ts'
 import { useOwnGroups } from '../../lab/control-groups.ts'
 
 const SMALL = '--isolation vm --memory 192MiB'

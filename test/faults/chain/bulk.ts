@@ -1,7 +1,7 @@
 /** A till's sales alone are too small for a merge. So before its host is lost, a till writes a large file beside its database. */
 import { BURST_MIB } from '../../guest/boot-sector.ts'
 import { watchMerges } from '../../lab/merges.ts'
-import { Client } from '../server/client.ts'
+import { Client } from '../../lab/database-client.ts'
 import type { Chain } from './chain.ts'
 import type { Shop } from './hosts.ts'
 

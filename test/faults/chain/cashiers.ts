@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Lab } from '../../lab/lab.ts'
-import { Client } from '../server/client.ts'
+import { Client } from '../../lab/database-client.ts'
 import { portsOf, type Shop } from './hosts.ts'
 import { Ledger, type Sale } from './ledger.ts'
 

@@ -1,6 +1,6 @@
 /** What must hold each evening, and around a command that names one shop. */
 import assert from 'node:assert/strict'
-import { Client } from '../server/client.ts'
+import { Client } from '../../lab/database-client.ts'
 import { type Chain, publishedPort, refuse, SHOPS } from './chain.ts'
 import type { Shop } from './hosts.ts'
 import { followAdvice } from './status.ts'

@@ -1,15 +1,17 @@
 /**
  * The main job on real input. Hosts run the Debian package with its shipped settings, and a client commits rows all the while:
  *
- *   PostgreSQL writes 1 GiB ──▶ it moves live to another site and back ──▶ it is armed ──▶ its host loses power ──▶ every row is compared
+ *   PostgreSQL moves warm to a shop ──▶ it writes 1 GiB ──▶ its QEMU is killed ──▶ it moves live to the office and back
+ *     ──▶ it is armed ──▶ its host loses power ──▶ every row is compared
  *
- * The run fails unless the VM's host has merged its disk before the moves, and both it and the standby have merged theirs before the
- * power cut. The moves cross 500 Mbit/s and 20 ms, and rows have to be committed during each of them. It needs root, `psql`, room in the
+ * The run fails unless the VM's host has merged its disk before the live moves, and both it and the standby have merged theirs before the
+ * power cut. The moves cross 500 Mbit/s and 20 ms, and rows have to be committed during each live move. It needs root, `psql`, room in the
  * temporary folder for the disks of three hosts, and `debootstrap` to build the guest's image once.
  */
 import { join } from 'node:path'
 import { readRecord } from '../../../node/drivers/qemu/disks/folder/records.ts'
 import type { VmView } from '../../../node/rpc/views.ts'
+import { guestsOn } from '../../e2e/guests.ts'
 import { must, names, until } from '../../e2e/support.ts'
 import { serverImage } from '../../guest/server-image.ts'
 import { refuse } from '../chain/chain.ts'
@@ -89,7 +91,9 @@ class Life {
   steps(image: string, mib: number): [name: string, step: () => Promise<string>][] {
     return [
       ['the server boots', () => this.#boot(image)],
+      ['it moves warm to the shop', () => this.#moveWarm()],
       [`it writes ${mib} MiB`, () => this.#write(mib, [this.#home])],
+      ['its QEMU is killed', () => this.#killGuest()],
       ['it moves live to the office', () => this.#move(this.#home, this.#office)],
       ['it moves live back', () => this.#move(this.#office, this.#home)],
       ['it is armed', () => this.#arm()],
@@ -101,11 +105,25 @@ class Life {
 
   async #boot(image: string): Promise<string> {
     await this.#type(this.#office, 'site witness harbour office-1')
-    await this.#type(this.#home, `image import debian ${image}`)
-    await this.#type(this.#home, `vm create -f - --host ${this.#home.name}`, JSON.stringify(SPEC))
+    await this.#type(this.#office, `image import debian ${image}`)
+    await this.#type(this.#office, 'vm create -f -', JSON.stringify(SPEC))
     void this.writer.run()
+    await this.#untilCommitAt(this.#office)
+    return `on ${this.#office.name}, with the package ${this.#hosts.version}`
+  }
+
+  async #moveWarm(): Promise<string> {
+    const { name, site } = this.#home
+    await this.#type(this.#office, `vm move ${VM} --to ${site}/${name} --mode warm --yes`)
     await this.#untilCommitAt(this.#home)
-    return `on ${this.#home.name}, with the package ${this.#hosts.version}`
+    return this.#compare()
+  }
+
+  async #killGuest(): Promise<string> {
+    const boot = this.writer.newest?.boot
+    for (const pid of await guestsOn(this.#home.peer)) process.kill(pid, 'SIGKILL')
+    await this.#until('a commit after a new boot', () => this.writer.newest?.boot !== boot)
+    return this.#compare()
   }
 
   /** @param merging The hosts that have to finish a merge which they had not begun before. */

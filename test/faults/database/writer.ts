@@ -3,7 +3,7 @@
  * When its connection ends it tries the forwarded port of each host in turn, so it follows the VM through moves and a takeover.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Client } from '../server/client.ts'
+import { Client } from '../../lab/database-client.ts'
 
 const MIB = 1024 ** 2
 /** One transaction while the database is to grow, and one while it is not. */

@@ -5,11 +5,11 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { itemOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
-import { serverImage } from '../../guest/server-image.ts'
-import { type Lab, openLab } from '../../lab/lab.ts'
-import { run } from '../../lab/namespaces.ts'
-import { Client } from './client.ts'
+import { itemOf, Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { serverImage } from '../guest/server-image.ts'
+import { type Lab, openLab } from './lab.ts'
+import { run } from './namespaces.ts'
+import { Client } from './database-client.ts'
 
 export const VM = 'db'
 export const BRIDGES: Readonly<Record<string, string>> = { crane: 'br0', mast: 'lan' }

@@ -1,4 +1,4 @@
-/** A client of the server's database: one connection, over which it inserts one row after the other. It never connects again. */
+/** A client of a guest's PostgreSQL: one connection, over which it inserts one row after the other. It never connects again. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 
