@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict'
 import type { MeshMove } from '../../node/state/mesh.ts'
 import type { SiteVm } from '../../node/state/site.ts'
-import type { JobView } from '../../node/rpc/views.ts'
+import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
+import type { JobView, ProblemView } from '../../node/rpc/views.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { Cluster } from '../../simulator/cluster.ts'
 import { simGuestImage } from '../../simulator/guest.ts'
@@ -12,10 +13,12 @@ import { specNamed } from '../../simulator/operators.ts'
 import { World } from '../../simulator/world.ts'
 import type { Context } from '../../node/features/context.ts'
 
-const SITES = [
-  { name: 'aa', peers: 2 },
-  { name: 'bb', peers: 2 },
-] as const
+type ClusterTerms = ConstructorParameters<typeof Cluster>[1]
+/** A site's terms, or the number of its peers. A number gets its name from its place in the list: aa, bb, cc and so on. */
+type Site = ClusterTerms['sites'][number] | number
+
+/** The abilities of a plain host, which has neither UEFI nor bridges. */
+export const PLAIN = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
 
 const CHUNK_BYTES = 4096
 
@@ -25,10 +28,10 @@ export class Mesh {
 
   /** Formed, with an image of the name 'base' in site aa, whose first peer leads the mesh's group. */
   constructor(
-    sites: ConstructorParameters<typeof Cluster>[1]['sites'] = SITES,
+    sites: readonly Site[] = [2, 2],
     founders = 1,
     cpus?: number,
-    network: ConstructorParameters<typeof Cluster>[1]['network'] = {},
+    network: ClusterTerms['network'] = {},
   ) {
     this.world = new World(1)
     const size = { bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES }
@@ -38,7 +41,9 @@ export class Mesh {
       ['broken.raw', simGuestImage({ ...size, seed: 3, dataChunks: 2, isBroken: true })],
     ])
     this.cluster = new Cluster(this.world, {
-      sites,
+      sites: sites.map((site, at) =>
+        typeof site === 'number' ? { name: 'abcdef'.charAt(at).repeat(2), peers: site } : site,
+      ),
       memoryMiB: 16_384,
       images,
       founders,
@@ -92,6 +97,34 @@ export class Mesh {
     const outcome = this.answer<T>(host, method, params)
     assert(outcome.ok, outcome.ok ? '' : `${method}: ${JSON.stringify(outcome.failure)}`)
     return outcome.value
+  }
+
+  /** Asks with the defaults that the control socket fills in. */
+  typed<T>(at: string, method: Method, params: object): Outcome<T> {
+    return this.answer<T>(at, method, OPERATIONS[method].params.parse(params) as object)
+  }
+
+  problems(at: string): ProblemView[] {
+    return this.value(at, 'problems', {})
+  }
+
+  /** Returns the title and the text of the first problem of a kind, or empty text. */
+  problemText(at: string, kind: string): string {
+    const found = this.problems(at).find((each) => each.kind === kind)
+    return found === undefined ? '' : `${found.title}. ${found.text}`
+  }
+
+  /** Gives every host these abilities. */
+  equip(abilities: SimHost['abilities'] = PLAIN): void {
+    for (const host of this.cluster.hosts) host.abilities = abilities
+  }
+
+  /** Creates a VM with further `keys` in its spec, and waits until it runs. @returns Its id. */
+  launch(name: string, keys: object = {}, at = 'aa-1', host?: string): string {
+    const order = { spec: { ...specNamed(name), ...keys }, start: true, dryRun: false, ...(host && { host }) }
+    const { id } = this.value<{ id: string }>(at, 'vm.create', order)
+    this.until(`${name} runs`, () => this.whereRuns(id).length > 0)
+    return id
   }
 
   create(name: string): Outcome<{ id: string }> {

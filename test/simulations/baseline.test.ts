@@ -27,9 +27,7 @@ class OldMesh extends TypedMesh {
   constructor(sites: Readonly<Record<string, number>>) {
     const terms = Object.entries(sites).map(([name, peers]) => ({ name, peers, levelMax: OLD_LEVEL }))
     super(terms, sites['aa'] === 3 ? 3 : 1)
-    const order = { spec: specNamed('web'), host: 'aa-1', start: true }
-    this.web = this.value<{ id: string }>('aa-1', 'vm.create', order).id
-    this.until('web runs', () => this.whereRuns(this.web).length > 0)
+    this.web = this.launch('web', {}, 'aa-1', 'aa-1')
     this.run(10_000)
   }
 
@@ -66,7 +64,7 @@ class OldMesh extends TypedMesh {
 const codeOf = (outcome: Outcome<unknown>): string => (outcome.ok ? 'ok' : outcome.failure.code)
 
 test('a new group begins at level 0, and takes its first commands only at the baseline', (t) => {
-  const mesh = new TypedMesh([{ name: 'aa', peers: 1 }])
+  const mesh = new TypedMesh([1])
   const { id, ...terms } = mesh.host('aa-1').terms
   const host = mesh.cluster.add({ ...terms, id: `${id.slice(0, -2)}zz`, name: 'bb-1', site: 'bb' })
   mesh.cluster.join(host, mesh.host('aa-1'), () => {})
@@ -276,10 +274,7 @@ test("a copy of a cut-off site's log stays readable at its old level, and the si
 })
 
 test('a peer of a release before 0.3.0 gets no requests until it is upgraded', async (t) => {
-  const mesh = new TypedMesh([
-    { name: 'aa', peers: 2 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new TypedMesh([2, 1])
   for (const name of ['aa-2', 'bb-1'])
     for (const version of ['0.2.0', '0.3.0']) {
       const host = mesh.host(name)

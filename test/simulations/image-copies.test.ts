@@ -3,7 +3,7 @@ import test from 'ava'
 import { VERSION } from '../../node/base/version.ts'
 import { runCli } from '../../node/cli/program.ts'
 import { CONTROL_MAJOR } from '../../node/endpoints/control/protocol.ts'
-import { type Answer, type Method, OPERATIONS } from '../../node/rpc/operations.ts'
+import type { Answer, Method } from '../../node/rpc/operations.ts'
 import { LOST_MS } from '../../protocols/limits.ts'
 import { must, ok } from '../../protocols/outcome.ts'
 import { fakeIo } from '../node/cli/support.ts'
@@ -19,10 +19,6 @@ class Holders extends Mesh {
     this.run(30_000)
   }
 
-  typed(at: string, method: string, params: unknown) {
-    return this.answer(at, method, OPERATIONS[method as Method].params.parse(params) as object)
-  }
-
   /** Returns the exit status of a command, and all that it prints. */
   async type(line: string, peer = 'aa-1'): Promise<string> {
     const io = fakeIo({
@@ -35,7 +31,7 @@ class Holders extends Mesh {
           isClosed: () => false,
           close: () => {},
           ask: (method, params) => {
-            const outcome = this.typed(peer, method, params)
+            const outcome = this.typed(peer, method as Method, params as object)
             return Promise.resolve(outcome.ok ? ok({ value: outcome.value, asOf: '' }) : outcome)
           },
         }),
@@ -52,12 +48,6 @@ class Holders extends Mesh {
       })
       .map(({ terms }) => terms.name)
       .join(' ')
-  }
-
-  problem(): string {
-    const all = this.value<Answer<'problems'>>('aa-1', 'problems', {})
-    const found = all.find(({ kind }) => kind === 'few-image-copies')
-    return found === undefined ? '' : `${found.title}. ${found.text}`
   }
 
   remove(name: string): void {
@@ -130,7 +120,10 @@ test.serial(
     t.regex(await mesh.type('image pin own --copies 5'), /^0 /)
     mesh.remove('aa-3')
     mesh.run(30_000)
-    t.regex(mesh.problem(), /^Image own has too few copies.*4 of 5; only 4 hosts may hold it/)
+    t.regex(
+      mesh.problemText('aa-1', 'few-image-copies'),
+      /^Image own has too few copies.*4 of 5; only 4 hosts may hold it/,
+    )
   },
 )
 
@@ -145,7 +138,7 @@ longSerial('a silent holder is replaced only once it is lost, and the surplus is
   mesh.run(LOST_MS - 300_000)
   t.false(sent.some((method) => method.startsWith('image.')))
   t.is(mesh.holders(), 'aa-1 bb-1')
-  t.is(mesh.problem(), '')
+  t.is(mesh.problemText('aa-1', 'few-image-copies'), '')
   mesh.run(480_000)
   t.is(mesh.holders(), 'aa-1 aa-2 bb-1')
   mesh.cluster.network.heal('bb')
@@ -162,12 +155,12 @@ test.serial(
     mesh.host(spare).chunks.full = true
     mesh.remove('bb-1')
     mesh.run(30_000)
-    t.regex(mesh.problem(), /aa\/base has too few copies.*2 of 3/)
+    t.regex(mesh.problemText('aa-1', 'few-image-copies'), /aa\/base has too few copies.*2 of 3/)
     t.regex(await mesh.type('image pin base --copies 3'), new RegExp(`^7 .*warning: ${spare} .*disk`, 's'))
     mesh.host(spare).chunks.full = false
     mesh.run(300_000)
     t.is(mesh.holders(), 'aa-1 aa-2 aa-3')
-    t.is(mesh.problem(), '')
+    t.is(mesh.problemText('aa-1', 'few-image-copies'), '')
   },
 )
 
@@ -195,10 +188,10 @@ test.serial('a damaged copy does not count until it is repaired', async (t) => {
   chunks.full = true
   chunks.damage(id)
   mesh.run(300_000)
-  t.regex(mesh.problem(), /1 of 2; bb-1 has a damaged copy/)
+  t.regex(mesh.problemText('aa-1', 'few-image-copies'), /1 of 2; bb-1 has a damaged copy/)
   chunks.full = false
   mesh.run(600_000)
-  t.is(mesh.problem(), '')
+  t.is(mesh.problemText('aa-1', 'few-image-copies'), '')
   t.deepEqual(mesh.value('bb-1', 'image.vouch', { images: [mesh.image] }), { held: [true] })
 })
 

@@ -9,6 +9,7 @@ import { long } from '../tier.ts'
 import { seedsReachAll } from './seeds.ts'
 import { Restart } from '../../node/cluster/peers/restart.ts'
 import { finish } from '../../node/placement/planner/work.ts'
+import { must } from '../../protocols/outcome.ts'
 
 class Site extends Mesh {
   constructor(peers: number, others = 1) {
@@ -17,11 +18,11 @@ class Site extends Mesh {
   }
 
   get<M extends Method>(at: string, method: M, params: object = {}): Answer<M> {
-    return this.value(at, method, OPERATIONS[method].params.parse(params) as object)
+    return must(this.typed<Answer<M>>(at, method, params))
   }
 
   refusal(at: string, method: Method, params: object): string {
-    const outcome = this.answer(at, method, OPERATIONS[method].params.parse(params) as object)
+    const outcome = this.typed(at, method, params)
     return outcome.ok ? '' : describeFailure(outcome.failure)
   }
 

@@ -27,17 +27,17 @@ class Shops extends Mesh {
     this.run(5_000)
   }
 
-  typed<M extends Method>(at: string, method: M, params: object = {}): Outcome<Answer<M>> {
-    return this.answer(at, method, OPERATIONS[method].params.parse(params) as object)
+  request<M extends Method>(at: string, method: M, params: object = {}): Outcome<Answer<M>> {
+    return this.typed<Answer<M>>(at, method, params)
   }
 
   done<M extends Method>(at: string, method: M, params: object = {}): Answer<M> {
-    return must(this.typed(at, method, params))
+    return must(this.request(at, method, params))
   }
 
   /** The code with which the command or its job has ended. */
   ended(at: string, method: Method, params: object): string {
-    const started = this.typed(at, method, params) as Outcome<{ job: string }>
+    const started = this.request(at, method, params) as Outcome<{ job: string }>
     if (!started.ok) return codeOf(started)
     const job = () =>
       this.cluster.hosts.map(({ node }) => node?.context.jobs.get(started.value.job)).find(Boolean)
@@ -89,7 +89,7 @@ class Shops extends Mesh {
 
   login(at: string, key: string, params: object): Outcome<unknown> {
     Object.assign(this.context(at).config, { operatorPort: 1 })
-    const made = this.typed(at, 'token.create-operator', params)
+    const made = this.request(at, 'token.create-operator', params)
     if (!made.ok) return made
     const { id: tokenId, secret } = must(decodeToken(made.value.token.replace('gwop1.', 'gw1.')))
     const login = {
@@ -232,15 +232,15 @@ test.serial('a limited site fetches shared images and its own, and no disk of an
 test.serial(
   'a refusal names the grant, which holds until it is taken back; the audit shows what was read',
   (t) => {
-    const read = () => mesh.typed('bb-1', 'point.contents', { name: 'cc/till', point: 'noon' })
-    const refused = mesh.typed('bb-1', 'vm.stop', { name: 'cc/till' })
+    const read = () => mesh.request('bb-1', 'point.contents', { name: 'cc/till', point: 'noon' })
+    const refused = mesh.request('bb-1', 'vm.stop', { name: 'cc/till' })
     t.regex(
       refused.ok ? '' : `${describeFailure(refused.failure)} ${nextStep(refused.failure)}`,
       /bb is limited.*site grant bb --role operator --site cc/,
     )
     t.not(codeOf(read()), 'ok')
     const grant = { kind: 'role', site: 'cc', role: 'operator' }
-    t.is(codeOf(mesh.typed('bb-1', 'site.grant', { name: 'bb', grant })), 'SITE_LIMITED')
+    t.is(codeOf(mesh.request('bb-1', 'site.grant', { name: 'bb', grant })), 'SITE_LIMITED')
     mesh.done('aa-1', 'site.grant', { name: 'bb', grant })
     mesh.run(3_000)
     t.is(codeOf(read()), 'ok')
@@ -253,10 +253,10 @@ test.serial(
       ),
       /point\.read till by bb\/bb-1"/,
     )
-    t.is(codeOf(mesh.typed('bb-1', 'vm.stop', { name: 'aa/db' })), 'SITE_LIMITED')
+    t.is(codeOf(mesh.request('bb-1', 'vm.stop', { name: 'aa/db' })), 'SITE_LIMITED')
     mesh.done('aa-1', 'site.grant', { name: 'bb', grant, undo: true })
     mesh.run(3_000)
-    t.is(codeOf(mesh.typed('bb-1', 'vm.stop', { name: 'cc/till' })), 'SITE_LIMITED')
+    t.is(codeOf(mesh.request('bb-1', 'vm.stop', { name: 'cc/till' })), 'SITE_LIMITED')
   },
 )
 
@@ -269,7 +269,7 @@ test.serial(
     t.deepEqual(problems, [])
     t.regex(trust?.join('\n') ?? '', /only trusted site is aa[^]*Without aa: no joins[^]*--trusted/)
     t.deepEqual(mesh.done('aa-1', 'raft.list')[0]?.voters, ['aa-1'])
-    t.is(codeOf(mesh.typed('aa-1', 'site.limit', { name: 'aa' })), 'LAST_TRUSTED')
+    t.is(codeOf(mesh.request('aa-1', 'site.limit', { name: 'aa' })), 'LAST_TRUSTED')
   },
 )
 
@@ -284,7 +284,7 @@ test.serial('a VM leaves or enters a limited site only by a command at a trusted
 test.serial('a limited site is on a network only by a grant', (t) => {
   const spec = { ...specNamed('web'), nics: [{ kind: 'network', network: 'lan' }] }
   t.regex(
-    JSON.stringify(mesh.typed('aa-1', 'vm.create', { spec, site: 'bb' })),
+    JSON.stringify(mesh.request('aa-1', 'vm.create', { spec, site: 'bb' })),
     /"ok":false.*(SITE_LIMITED|not on network lan)/,
   )
   const grant = { kind: 'network', network: 'lan' }
@@ -300,9 +300,9 @@ test.serial('a limited site is on a network only by a grant', (t) => {
 test.serial('nobody gives more than they have, and operators expire', (t) => {
   const [one = '', other = ''] = LAPTOPS
   for (const params of [{}, { site: 'cc' }, { site: 'new' }])
-    t.is(codeOf(mesh.typed('bb-1', 'token.create', params)), 'SITE_LIMITED')
-  t.is(codeOf(mesh.typed('bb-1', 'token.create', { site: 'bb' })), 'ok')
-  t.is(codeOf(mesh.typed('aa-1', 'token.create', { site: 'aa', limited: true })), 'USAGE')
+    t.is(codeOf(mesh.request('bb-1', 'token.create', params)), 'SITE_LIMITED')
+  t.is(codeOf(mesh.request('bb-1', 'token.create', { site: 'bb' })), 'ok')
+  t.is(codeOf(mesh.request('aa-1', 'token.create', { site: 'aa', limited: true })), 'USAGE')
   t.is(codeOf(mesh.login('bb-1', one, { rights: { role: 'admin' } })), 'SITE_LIMITED')
   t.is(codeOf(mesh.login('bb-1', one, { rights: { role: 'admin', site: 'bb' } })), 'ok')
   t.is(codeOf(mesh.login('aa-1', other, { rights: { role: 'admin' }, forMs: 60_000 })), 'ok')
@@ -354,7 +354,7 @@ long("a shop's image needs its site's name, and a VM that was there is listed as
       new Runner(mesh.context('bb-1').ports.clock).run(proposeSite(mesh.context('bb-1'), named), done),
     ),
   )
-  t.is(codeOf(mesh.typed('aa-1', 'image.search', { name: 'planted' })), 'NOT_FOUND')
+  t.is(codeOf(mesh.request('aa-1', 'image.search', { name: 'planted' })), 'NOT_FOUND')
   t.like(mesh.done('aa-1', 'image.search', { name: 'bb/planted' }), { image })
   const { stolen } = mesh.done('aa-1', 'peer.remove', { name: 'bb/bb-1', stolenMs: 0, dryRun: true })
   t.regex(stolen?.exposed.join() ?? '', /may have kept of aa\/till/)
@@ -378,10 +378,10 @@ long('no peer follows the recovery of a limited site until its root confirms it'
   shop.kill()
   shop.recover('mesh', () => shop.start())
   mesh.run(40_000)
-  t.is(codeOf(mesh.typed('bb-1', 'peer.remove', { name: 'aa/aa-1', force: true })), 'ok')
+  t.is(codeOf(mesh.request('bb-1', 'peer.remove', { name: 'aa/aa-1', force: true })), 'ok')
   mesh.run(20_000)
   t.deepEqual(['aa-1', 'cc-1'].map(mesh.generation), [before, before])
-  t.is(codeOf(mesh.typed('aa-1', 'token.create')), 'ok')
+  t.is(codeOf(mesh.request('aa-1', 'token.create')), 'ok')
 
   mesh.host('aa-1').kill()
   const generation = printGeneration(mesh.generation('bb-1'))
@@ -395,7 +395,7 @@ long('no peer follows the recovery of a limited site until its root confirms it'
 
 long('a limited site follows the recovery of a trusted one, and fails over with a witness there', (t) => {
   const mesh = new Shops(1, 2)
-  t.is(codeOf(mesh.typed('bb-1', 'site.witness', { name: 'bb', peer: 'cc-1' })), 'USAGE')
+  t.is(codeOf(mesh.request('bb-1', 'site.witness', { name: 'bb', peer: 'cc-1' })), 'USAGE')
   mesh.done('bb-1', 'site.witness', { name: 'bb', peer: 'aa-1' })
   const vm = mesh.till('bb')
   mesh.done('bb-1', 'vm.protect', { name: vm, changes: { rpo: '0' }, failover: 'automatic' })

@@ -108,7 +108,7 @@ function whileClosed(host: string, run: () => void): void {
 }
 
 const typed = (at: string, method: Method, params: object): Outcome<unknown> =>
-  mesh.answer(at, method, OPERATIONS[method].params.parse({ name: 'aa/web', ...params }) as object)
+  mesh.typed(at, method, { name: 'aa/web', ...params })
 
 test.serial('a host that is closed to other sites lets its own site in, and no other', (t) => {
   const moves = [{ to: 'bb-1' }, { to: 'aa-2', checks: ['true'] }].map((each) => ['vm.move', each] as const)

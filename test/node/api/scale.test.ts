@@ -23,7 +23,7 @@ function cpuMs(run: () => void): number {
 }
 
 test('a thousand VMs are listed, compared and joined by another one within milliseconds', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 1 }], 1, VMS)
+  const mesh = new Mesh([1], 1, VMS)
   let made = 0
   const create = (): void => {
     const spec = { ...specNamed(`vm-${made}`), memoryMiB: 16 }

@@ -80,7 +80,7 @@ class Sites extends Mesh {
   }
 
   plain(at: string, method: Method, params: unknown): Outcome<Answered> {
-    const outcome = this.answer(at, method, OPERATIONS[method].params.parse(params) as object)
+    const outcome = this.typed(at, method, params as object)
     return outcome.ok ? ok({ value: outcome.value, asOf: '' }) : outcome
   }
 
@@ -123,8 +123,8 @@ class Sites extends Mesh {
     this.run(8_000)
   }
 
-  problems(at: string): string[] {
-    return this.value<Answer<'problems'>>(at, 'problems', {}).map(({ kind }) => kind)
+  problemKinds(at: string): string[] {
+    return this.problems(at).map(({ kind }) => kind)
   }
 }
 const sitesOf = (...counts: number[]): Sites =>
@@ -333,7 +333,7 @@ long("entries of the mesh's log bring in neither a VM, a wish nor a host", async
   const { site } = mesh.context('bb-1').agreement
   t.deepEqual([site.isMember(peer.peer), site.state.hosts[peer.peer]], [false, undefined])
   t.is(await mesh.type('bb-3', 'vm.stop', { name: own }), 'unsigned')
-  t.true(mesh.problems('bb-1').includes('unaccepted-peer'))
+  t.true(mesh.problemKinds('bb-1').includes('unaccepted-peer'))
   const peers = mesh.value<Answer<'peer.list'>>('aa-1', 'peer.list', {})
   t.deepEqual(
     peers.filter(({ unaccepted }) => unaccepted).map(({ name }) => name),
@@ -357,10 +357,10 @@ long('a host that was off follows a leader that has joined meanwhile', (t) => {
     'it knows the leader',
     () => mesh.context('bb-3').agreement.site.leader === mesh.host('bb-4').terms.id,
   )
-  t.false(mesh.problems('aa-1').includes('signers-differ'))
+  t.false(mesh.problemKinds('aa-1').includes('signers-differ'))
   mesh.host('bb-4').signers.length = 0
   mesh.run(5_000)
-  t.true(mesh.problems('aa-1').includes('signers-differ'))
+  t.true(mesh.problemKinds('aa-1').includes('signers-differ'))
 })
 
 long("a stolen host that names the thief's key can be removed", async (t) => {

@@ -53,13 +53,7 @@ test('a command at the old site reaches a VM that has moved, while the log there
 })
 
 test('a move whose source was restarted before its mark says to repeat it, if its VM has changed since', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 2 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([3, 2], 3)
   mesh.running('web', 'aa-3')
   mesh.context('aa-3').vms.moving.note = () => {}
   const job = mesh.move('aa-3', 'web', 'bb-1')

@@ -60,7 +60,7 @@ test.serial('backups are found without their place, and the last host of a site 
 )
 
 test('files are read from the backup of a deleted VM, and the last host then ends its mesh', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  const mesh = new Mesh([1])
   const backup = { name: 'web', path: '/nas' }
   const resultOf = (method: string) => {
     const { job } = mesh.value<{ job: string }>('aa-1', method, backup)

@@ -7,11 +7,8 @@ import { TypedMesh } from '../typed-mesh.ts'
 /** The sites aa and bb, whose hosts have 16 GiB each. */
 class Sites extends TypedMesh {
   constructor(aa: number, bb: number) {
-    super([
-      { name: 'aa', peers: aa },
-      { name: 'bb', peers: bb },
-    ])
-    for (const host of this.cluster.hosts) host.abilities = ABILITIES
+    super([aa, bb])
+    this.equip(ABILITIES)
     this.run(30_000)
   }
 

@@ -4,7 +4,7 @@ import { specNamed } from '../../../simulator/operators.ts'
 import { TypedMesh } from '../typed-mesh.ts'
 
 test('vm set --if-digest is refused once the spec has changed', async (t) => {
-  const mesh = new TypedMesh([{ name: 'aa', peers: 1 }])
+  const mesh = new TypedMesh([1])
   mesh.value('aa-1', 'vm.create', { spec: specNamed('db') })
   const shown = () =>
     mesh.value<{ digest: string; spec: { tags: string[] } }>('aa-1', 'vm.show', { name: 'db' })
@@ -15,7 +15,7 @@ test('vm set --if-digest is refused once the spec has changed', async (t) => {
 })
 
 test('a rule is not removed if another has taken its number', async (t) => {
-  const mesh = new TypedMesh([{ name: 'aa', peers: 1 }])
+  const mesh = new TypedMesh([1])
   await mesh.type('network create shop --subnet 10.77.0.0/16')
   await mesh.type('network rule add shop allow --from web --to db')
   const [, ifRule] = /remove rule 1: (.*)/.exec(await mesh.type('network rule remove shop 1 --dry-run')) ?? []

@@ -82,7 +82,7 @@ test.serial('a secret that cannot be read stops apply and its dry run before any
 for (const site of ['site: aa\n', ''])
   test(`apply does not create a VM again that was renamed and moved, ${site ? 'with' : 'without'} a site`, async (t) => {
     const mesh = new TypedMesh()
-    for (const host of mesh.cluster.hosts) host.abilities = ABILITIES
+    mesh.equip(ABILITIES)
     mesh.run(30_000)
     const apply = (name: string, exit = 0) =>
       mesh.type('apply -f -', 'aa-1', exit, `vm: ${name}\n${site}memory: 64\ndisks: [{ image: base }]\n`)

@@ -44,7 +44,7 @@ const stateOf = (mesh: Mesh, vm: string): string | undefined => mesh.context('aa
 
 /** Two sites of one host. `box` and `web` run on the first. */
 function scene(first: Parts, second: Parts) {
-  const mesh = new Mesh(['aa', 'bb'].map((name) => ({ name, peers: 1 })))
+  const mesh = new Mesh([1, 1])
   const here = install(mesh, 'aa-1', first)
   const there = install(mesh, 'bb-1', second)
   const web = mesh.running('web', 'aa-1')

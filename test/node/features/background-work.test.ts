@@ -25,7 +25,7 @@ function bug(): never {
 }
 
 test('a bug fails its step of a plan, and is reported once', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 2 }])
+  const mesh = new Mesh([2])
   mesh.create('web')
   const bugs = countBugs(mesh, 'aa-1')
   intercept(mesh, 'aa-1', 'vm.move', bug)
@@ -56,7 +56,7 @@ test('a round of balancing that fails is not repeated sooner than any other', (t
 })
 
 test('scheduled backups follow each other without another request', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  const mesh = new Mesh([1])
   const { jobs, rpc } = mesh.context('aa-1')
   const rule = { to: '/mnt/usb', via: 'aa/aa-1', every: '1h' }
   const vms = ['web', 'db', 'mail'].map((name) => mesh.running(name, 'aa-1'))
@@ -70,7 +70,7 @@ test('scheduled backups follow each other without another request', (t) => {
 })
 
 test('loops with a backoff of their own are failing between their attempts, until one succeeds', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  const mesh = new Mesh([1])
   mesh.running('web', 'aa-1')
   mesh.value('aa-1', 'backup.open', { path: '/nas', writes: true, plain: true })
   const addBackup = { to: '/nas', via: 'aa/aa-1', every: '1m' }

@@ -3,7 +3,7 @@ import test from 'ava'
 import { snapshotting } from '../../../node/features/placement/site-snapshot.ts'
 import { WriteCheck } from '../../../node/observation/write-check.ts'
 import { finish } from '../../../node/placement/planner/work.ts'
-import type { ProblemView, VmView } from '../../../node/rpc/views.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { WRITE_HANG_MS, WRITE_PROBE_MS } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
@@ -14,8 +14,7 @@ import { Mesh } from '../mesh.ts'
 /** The time in which a change reaches the other sites. */
 const NEWS_MS = 15_000
 
-const problemsAt = (mesh: Mesh, peer: string): string[] =>
-  mesh.value<ProblemView[]>(peer, 'problems', {}).map(({ title }) => title)
+const problemsAt = (mesh: Mesh, peer: string): string[] => mesh.problems(peer).map(({ title }) => title)
 
 const refusalOf = (outcome: Outcome<unknown>): string => (outcome.ok ? '' : describeFailure(outcome.failure))
 
@@ -75,7 +74,7 @@ for (const [cause, { strike, withinMs }] of Object.entries(CAUSES)) {
 }
 
 test('a takeover and a fork avoid the holder of the replica if it cannot write', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 5 }])
+  const mesh = new PairMesh([5])
   mesh.running('web', 'aa-4')
   mesh.value('aa-1', 'vm.set', { name: 'web', changes: { protect: { replicas: ['aa-5'], rpo: '15s' } } })
   mesh.run(20_000)
@@ -92,7 +91,7 @@ test('a takeover and a fork avoid the holder of the replica if it cannot write',
 })
 
 test('a VM is disarmed for as long as its standby cannot write', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PairMesh([3])
   mesh.paired('web', 'aa-1', 'aa-2')
   const copy = (): VmView['copy'] => mesh.value<VmView[]>('aa-1', 'vm.list', {})[0]?.copy
   const repair = hang(mesh.host('aa-2'))

@@ -51,7 +51,7 @@ export const asking = (method: RequestName, params: object): Request =>
   }
 
 export class LargeSite {
-  readonly #mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  readonly #mesh = new Mesh([1])
   readonly #context: Context
   readonly vms: SiteVm[]
 

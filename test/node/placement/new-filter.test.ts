@@ -7,10 +7,7 @@ import type { Outcome } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 
-const mesh = new Mesh([
-  { name: 'aa', peers: 3 },
-  { name: 'bb', peers: 1 },
-])
+const mesh = new Mesh([3, 1])
 const one = mesh.running('db-1', 'aa-1')
 mesh.running('db-2', 'aa-2')
 mesh.running('db-9', 'bb-1')

@@ -22,7 +22,7 @@ const allowFailover = (mesh: PairMesh, name: string): unknown =>
   })
 
 long('a VM is armed only at a standby where it may run', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PairMesh([3])
   const a = add(mesh, 'a', 'aa-3', { apart }, ARMED)
   mesh.untilCopy('aa-3', a, 'armed')
   const first = mesh.copy('aa-3', a)?.at ?? ''
@@ -40,7 +40,7 @@ long('a VM is armed only at a standby where it may run', (t) => {
 })
 
 long('the members of a group are taken over by one standby', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PairMesh([3])
   const ids = ['a', 'b', 'c'].map((name) => add(mesh, name, 'aa-3', { together: [{ group: 'shop' }] }, ARMED))
   for (const id of ids) mesh.untilCopy('aa-3', id, 'armed')
   mesh.host('aa-3').cutPower()
@@ -49,7 +49,7 @@ long('the members of a group are taken over by one standby', (t) => {
 })
 
 long('a failover by hand keeps a group together, and breaks apart only if the rule allows it', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PairMesh([3])
   const at = (replica: string): object => ({ protect: { replicas: [replica], rpo: '15s' } })
   for (const n of [1, 2]) add(mesh, `db${n}`, `aa-${n}`, { apart })
   add(mesh, 'db3', 'aa-3', { apart }, at('aa-1'))
@@ -69,11 +69,7 @@ long('a failover by hand keeps a group together, and breaks apart only if the ru
 })
 
 long('the VMs of a lost site come back under their rules', (t) => {
-  const mesh = new PairMesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 2 },
-    { name: 'cc', peers: 1 },
-  ])
+  const mesh = new PairMesh([1, 2, 1])
   const more = { protect: { replicas: ['bb'], rpo: '15s' } }
   const together = [{ group: 'shop' }, { group: 'shop', by: 'site' }]
   const a = add(mesh, 'a', 'aa-1', { together }, more)

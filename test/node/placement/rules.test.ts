@@ -5,17 +5,13 @@ import { plan } from '../../../node/placement/planner/plan.ts'
 import { DEFAULT_POLICY } from '../../../node/placement/planner/policy.ts'
 import { finish } from '../../../node/placement/planner/work.ts'
 import type { Answer } from '../../../node/rpc/operations.ts'
-import type { ProblemView } from '../../../node/rpc/views.ts'
 import type { Rules } from '../../../node/vm/placement-rules.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 
-const mesh = new Mesh([
-  { name: 'aa', peers: 3 },
-  { name: 'bb', peers: 2 },
-])
+const mesh = new Mesh([3, 2])
 mesh.ask('bb-1', 'image.import', { name: 'base', path: 'base.raw', format: 'raw' })
 const ids = new Map<string, string>()
 
@@ -40,9 +36,7 @@ const set = (name: string, placement: object): Outcome<Answer<'vm.set'>> =>
 const label = (name: string, labels: object, remove: string[] = []): Answer<'peer.label'> =>
   mesh.value('bb-2', 'peer.label', { name, set: labels, remove, dryRun: false })
 const broken = (): string[] =>
-  mesh
-    .value<ProblemView[]>('aa-1', 'problems', {})
-    .flatMap(({ title }) => (title.includes('of placement') ? [title] : []))
+  mesh.problems('aa-1').flatMap(({ title }) => (title.includes('of placement') ? [title] : []))
 
 /** The errors of its steps. */
 function moveAll(names: string[], to: string, isEager = false): string {

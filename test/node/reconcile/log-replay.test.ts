@@ -17,10 +17,7 @@ test('a VM that was stopped is not started again while its host applies its log 
 })
 
 test('a peer whose mesh log is empty goes on telling of its VMs', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([1, 1])
   const id = mesh.running('web', 'bb-1')
   const host = mesh.host('bb-1')
   host.kill()

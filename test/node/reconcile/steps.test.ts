@@ -89,10 +89,7 @@ test('while a step is late, those that it could undo are refused, and it is repe
 })
 
 test('a start that hangs is a problem at every site, fails in time, and leaves no guest that is not wanted', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 2 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([2, 1])
   const id = mesh.running('web', 'aa-2')
   mesh.value('aa-1', 'vm.stop', { name: 'web', kill: true })
   const { hypervisor } = mesh.host('aa-2')
@@ -102,7 +99,7 @@ test('a start that hangs is a problem at every site, fails in time, and leaves n
 
   const started = mesh.ask<VmView>('aa-1', 'vm.start', { name: 'web' })
   mesh.run(50_000)
-  const problems = (at: string): ProblemView[] => mesh.value(at, 'problems', {})
+  const problems = (at: string): ProblemView[] => mesh.problems(at)
   for (const at of ['aa-1', 'aa-2'])
     t.like(problems(at), [
       { title: 'web at aa stays starting', text: 'The start of its guest has taken more than 30 s.' },
@@ -127,7 +124,7 @@ test('a start that hangs is a problem at every site, fails in time, and leaves n
 
 for (const how of ['hangs', 'fails'] as const)
   test(`while the search for running guests ${how} the peer answers, and neither stops nor moves a guest`, (t) => {
-    const mesh = new Mesh([{ name: 'aa', peers: 3 }])
+    const mesh = new Mesh([3])
     const id = mesh.running('web', 'aa-2')
     const host = mesh.host('aa-2')
     host.kill()
@@ -144,7 +141,7 @@ for (const how of ['hangs', 'fails'] as const)
     mesh.run(15_000)
     for (const at of ['aa-1', 'aa-2']) {
       t.like(mesh.value(at, 'vm.list', {}), [{ state: 'unknown' }])
-      const [problem] = mesh.value<ProblemView[]>(at, 'problems', {})
+      const [problem] = mesh.problems(at)
       t.regex(
         problem?.text ?? '',
         how === 'hangs' ? /running guests has taken more than 30 s/ : /has failed.*EIO/,
@@ -160,5 +157,5 @@ for (const how of ['hangs', 'fails'] as const)
     mesh.run(40_000)
     t.like(mesh.value('aa-1', 'vm.list', {}), [{ state: 'running' }])
     t.is(mesh.whereRuns(id).length, 1)
-    t.deepEqual(mesh.value('aa-1', 'problems', {}), [])
+    t.deepEqual(mesh.problems('aa-1'), [])
   })

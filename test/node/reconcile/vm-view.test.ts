@@ -3,7 +3,7 @@ import test from 'ava'
 import { Mesh } from '../mesh.ts'
 
 test('a start counts as failed once it keeps failing, and until the spec changes', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  const mesh = new Mesh([1])
   const id = mesh.running('web', 'aa-1')
   const { hypervisor } = mesh.host('aa-1')
   const start = hypervisor.start.bind(hypervisor)

@@ -6,7 +6,7 @@ import { specNamed } from '../../../simulator/operators.ts'
 import { PairMesh } from '../features/failover/support.ts'
 import { PointMesh } from '../features/points/support.ts'
 
-const threeSites = (): PointMesh => new PointMesh(['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })))
+const threeSites = (): PointMesh => new PointMesh([1, 1, 1])
 
 test('a name does not become unique because a site is cut off and the others have restarted', (t) => {
   const mesh = threeSites()
@@ -26,10 +26,7 @@ test('a name does not become unique because a site is cut off and the others hav
 })
 
 test('a peer whose log lags does not take a bare name for the VM of another site', (t) => {
-  const mesh = new PointMesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 3 },
-  ])
+  const mesh = new PointMesh([1, 3])
   const far = mesh.running('till', 'aa-1')
   mesh.run(30_000)
   const [lagging = '', other = ''] = ['bb-3', 'bb-2', 'bb-1'].filter(
@@ -122,7 +119,7 @@ for (const isBack of [false, true])
   })
 
 test('a VM whose host answers but has lost its disks can be forked from its standby', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PairMesh([3])
   const id = mesh.paired('db', 'aa-1', 'aa-2', 'manual')
   mesh.host('aa-1').cutPower()
   mesh.host('aa-1').disks.shelf.vms.delete(id)

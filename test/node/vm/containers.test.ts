@@ -19,9 +19,8 @@ const why = (outcome: Outcome<unknown>) => (outcome.ok ? '' : describeFailure(ou
 
 class Sites extends Mesh {
   constructor() {
-    super(['aa', 'bb'].map((name) => ({ name, peers: 1 })))
-    for (const host of this.cluster.hosts)
-      host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [], arch: 'x86_64' }
+    super([1, 1])
+    this.equip({ machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [], arch: 'x86_64' })
     for (const [name, file] of Object.entries({ one: 'base', two: 'next', bad: 'broken' }))
       this.value('aa-1', 'image.import', { name, path: `${file}.raw`, format: 'auto', container: {} })
     this.ask('aa-1', 'image.import', { name: 'kernel-x86-64', path: 'base.raw', format: 'raw' })

@@ -5,10 +5,7 @@ import type { EventView } from '../../../../node/rpc/views.ts'
 import { Mesh } from '../../mesh.ts'
 
 test('events are found by VM, peer, site, level and time, and continue after an id', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([1, 1])
   const vm = mesh.running('web', 'aa-1')
   const events = (params: object): EventView[] =>
     mesh.value('aa-1', 'events', { level: 'info', limit: 100, whole: false, ...params })
@@ -61,10 +58,7 @@ test('events are found by VM, peer, site, level and time, and continue after an 
 })
 
 test('a follower gets what happened at a site that was cut off, late and once, also when it was away itself', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 2 },
-  ])
+  const mesh = new Mesh([1, 2])
   const note = (host: string, text: string): void =>
     mesh.context(host).ports.events.record('host-note', { peer: host, text })
   type Heard = { readonly event: EventView; readonly position: string }

@@ -122,10 +122,7 @@ test('every event has a level that the log knows', (t) => {
 
 long('an hour of normal running writes fewer than 20 lines', (t) => {
   const hosts = ['aa-1', 'aa-2', 'bb-1']
-  const mesh = new Mesh([
-    { name: 'aa', peers: 2 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([2, 1])
   mesh.running('web', 'aa-1')
   mesh.run(60_000)
   const fromMs = mesh.context('aa-1').ports.clock.wallMs()

@@ -12,10 +12,7 @@ for (const [what, sees] of [
   longUnless(sees.length === 1)(
     `what a backup says takes nothing from a group that is still led (${what})`,
     (t) => {
-      const mesh = new Mesh([
-        { name: 'aa', peers: 4 },
-        { name: 'bb', peers: 1 },
-      ])
+      const mesh = new Mesh([4, 1])
       // The founder alone voted then.
       const host = mesh.host('aa-1')
       const id = mesh.running('web', 'aa-1')
@@ -52,10 +49,7 @@ for (const [what, sees] of [
   )
 
 test('it replaces the generation of a group whose only voter was removed', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 2 },
-  ])
+  const mesh = new Mesh([1, 2])
   const voter = mesh.host('aa-1')
   voter.kill()
   voter.recover('mesh', () => voter.start())
@@ -83,10 +77,7 @@ test('it replaces the generation of a group whose only voter was removed', (t) =
 })
 
 test('before the mesh has filled its log, a replaced peer names its host, and takes no new VM', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 3 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([3, 1])
   mesh.running('web', 'bb-1')
   mesh.value('bb-1', 'image.import', { name: 'base', path: 'base.raw', format: 'raw' })
   mesh.until('it has the image', () => mesh.context('bb-1').agreement.site.state.images['base'] !== undefined)

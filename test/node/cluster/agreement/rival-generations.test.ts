@@ -122,7 +122,7 @@ for (const [first, other] of [
   )
 
 test('a rival takes the place of a registered generation whose founder has given way to it', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new Mesh([3], 3)
   const names = ['aa-1', 'aa-2', 'aa-3']
   const agreement = (name: string) => mesh.context(name).agreement
   mesh.run(20_000)

@@ -9,13 +9,7 @@ import { Mesh } from '../../mesh.ts'
 import type { Context } from '../../../../node/features/context.ts'
 
 test('two recoveries of the mesh become one mesh when they are connected again', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 2 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([3, 2], 3)
   const names = mesh.cluster.hosts.map(({ terms }) => terms.name)
   mesh.cluster.network.cutSite('bb')
   for (const name of ['aa-1', 'bb-1']) {

@@ -3,10 +3,7 @@ import { votersOf } from '../../../../protocols/raft/configuration.ts'
 import { Mesh } from '../../mesh.ts'
 
 test('the only peer of a site leads it again, after its group was recovered on a holder of its log', (t) => {
-  const mesh = new Mesh(
-    ['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })),
-    1,
-  )
+  const mesh = new Mesh([1, 1, 1], 1)
   mesh.running('web', 'bb-1')
   mesh.run(120_000)
   const holder = mesh.host('aa-1')

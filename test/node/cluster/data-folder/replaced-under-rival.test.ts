@@ -7,14 +7,7 @@ const first = 'aa-1'
 const other = 'aa-3'
 
 test('a peer that was replaced under a rival generation acts again under the registered one', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 4 },
-      { name: 'bb', peers: 1 },
-      { name: 'cc', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([4, 1, 1], 3)
   mesh.run(90_000)
   const sides = [
     ['aa-1', 'aa-2'],

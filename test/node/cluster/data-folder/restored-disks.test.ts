@@ -6,13 +6,7 @@ import test from 'ava'
 import { Mesh } from '../../mesh.ts'
 
 test('a VM does not start from disks that are older than the move that brought it', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([3, 1], 3)
   mesh.run(30_000)
   const id = mesh.running('web', 'aa-3')
   const host = mesh.host('aa-3')

@@ -65,13 +65,7 @@ test('two hosts: a VM that moved to the second since the backup does not start o
 })
 
 test('three hosts: a host that was restored does not believe a log that was recovered from before its backup', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([3, 1], 3)
   const id = mesh.running('web', mesh.host('aa-1').terms.name)
   mesh.run(20_000)
   const first = mesh.host('aa-1')
@@ -97,10 +91,7 @@ test('three hosts: a host that was restored does not believe a log that was reco
 })
 
 test('a VM whose move a restored host has forgotten does not return to the older disks at its source', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 2 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([2, 1])
   const id = mesh.running('web', 'aa-2')
   mesh.run(20_000)
   // The first host has the only vote of its site, so it can take the VM and recover the group without the second.

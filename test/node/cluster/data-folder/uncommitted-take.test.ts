@@ -6,13 +6,7 @@ import test from 'ava'
 import { Mesh } from '../../mesh.ts'
 
 test('a recovery does not carry out a take that was never committed', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([3, 1], 3)
   const leader = mesh.cluster.leader('site')?.terms.name ?? ''
   const [source = '', third = ''] = ['aa-1', 'aa-2', 'aa-3'].filter((name) => name !== leader)
   const id = mesh.running('web', source)

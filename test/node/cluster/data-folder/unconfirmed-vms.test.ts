@@ -3,13 +3,7 @@ import test from 'ava'
 import { Mesh } from '../../mesh.ts'
 
 function restored(): { mesh: Mesh; id: string; other: string } {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([3, 1], 3)
   mesh.run(30_000)
   const id = mesh.running('web', 'bb-1')
   const other = mesh.running('db', 'bb-1')

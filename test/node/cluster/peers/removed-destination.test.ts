@@ -9,13 +9,7 @@ for (const [scope, to] of [
   ['inside a site', 'aa-2'],
 ] as const)
   test(`a peer is not removed under a VM that is on its way to it ${scope}`, (t) => {
-    const mesh = new Mesh(
-      [
-        { name: 'aa', peers: 3 },
-        { name: 'bb', peers: 2 },
-      ],
-      1,
-    )
+    const mesh = new Mesh([3, 2], 1)
     mesh.run(60_000)
     const id = mesh.running('web', 'aa-3')
     mesh.slowDisks(to, 4_000)

@@ -3,7 +3,7 @@ import test from 'ava'
 import { OPERATIONS } from '../../../../node/rpc/operations.ts'
 import { Mesh } from '../../mesh.ts'
 
-const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+const mesh = new Mesh([1])
 const create = (params: object) =>
   mesh.answer('aa-1', 'token.create', OPERATIONS['token.create'].params.parse(params) as object)
 

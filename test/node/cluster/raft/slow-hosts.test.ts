@@ -11,7 +11,7 @@ const create = (mesh: Mesh, at: string, name: string) =>
 
 /** After a minute, the site has agreed on a short election timeout. */
 function settled(): { mesh: Mesh; leader: string; follower: string } {
-  const mesh = new Mesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new Mesh([3], 3)
   mesh.run(90_000)
   const leader = HOSTS.find((host) => mesh.context(host).agreement.site.role === 'leader') ?? ''
   return { mesh, leader, follower: HOSTS.find((host) => host !== leader) ?? '' }
@@ -59,7 +59,7 @@ test('a leader that crashes and is back within seconds does not lengthen the ele
 })
 
 test('a command waits for a leader that answers late, and not for one that is silent', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 2 }])
+  const mesh = new Mesh([2])
   const { life } = mesh.host('aa-1').plug()
   life.lagMs = () => 800
   const startedMs = mesh.world.nowMs
@@ -74,7 +74,7 @@ test('a command waits for a leader that answers late, and not for one that is si
 })
 
 test('a command outlasts the first long stall of a leader whose heartbeats have come late', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 2 }])
+  const mesh = new Mesh([2])
   const { life } = mesh.host('aa-1').plug()
   const stall = (ms: number): void => {
     life.pause()
@@ -104,7 +104,7 @@ test('a leader that stalls with a proposal in its log asks its successor when it
 })
 
 test('a change whose leader falls silent names the command that shows its outcome', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 2 }])
+  const mesh = new Mesh([2])
   t.like(create(mesh, 'aa-2', 'till'), { ok: true })
   mesh.run(1_000)
   mesh.host('aa-1').plug().life.pause()

@@ -3,7 +3,7 @@ import { Mesh } from '../../mesh.ts'
 
 /** Runs a drill that fails, because the leader proposes its VM ten minutes late. The drill's peer then restarts. */
 function lateDrill(t: ExecutionContext) {
-  const mesh = new Mesh([{ name: 'aa', peers: 2 }])
+  const mesh = new Mesh([2])
   const ended = (method: string): string | undefined => {
     const { job } = mesh.value<{ job: string }>('aa-2', method, { name: 'web', path: '/nas' })
     mesh.until(`${method} ends`, () => mesh.job('aa-2', job)?.state !== 'running', 60_000)

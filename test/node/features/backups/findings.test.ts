@@ -14,10 +14,7 @@ class Backups extends TypedMesh {
   readonly id: string
 
   constructor() {
-    super([
-      { name: 'aa', peers: 2 },
-      { name: 'bb', peers: 1 },
-    ])
+    super([2, 1])
     this.id = this.running('web', 'aa-1')
     this.run(15_000)
   }
@@ -34,9 +31,9 @@ class Backups extends TypedMesh {
     return this.job('bb-1', job)?.error ?? ''
   }
 
-  problems(): string[] {
+  backupProblems(): string[] {
     this.run(90_000)
-    return this.value<Answer<'problems'>>('bb-1', 'problems', {})
+    return this.problems('bb-1')
       .filter(({ kind }) => /drill|boot|verif|backup/.test(kind))
       .map(({ kind, level }) => `${level} ${kind}`)
   }
@@ -76,16 +73,16 @@ test('a drill names its sign, and one that fails is a problem until a later one 
   const beganMs = mesh.world.nowMs
   t.regex(await mesh.type(DRILL, 'bb-1', 1), /its firmware finds nothing to boot/)
   t.true(mesh.world.nowMs - beganMs < 60_000)
-  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-drill'])
 
   for (const name of ['aa-1', 'bb-1']) mesh.restart(name)
-  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-drill'])
   await mesh.type('vm move web --to aa-2 --yes')
-  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-drill'])
 
   mesh.lives({}, { sign: 'balloon' })
   t.regex(await mesh.type(DRILL, 'bb-1'), /its kernel reports its use of memory/)
-  t.deepEqual(mesh.problems(), [])
+  t.deepEqual(mesh.backupProblems(), [])
   t.deepEqual(mesh.context('bb-1').findings.vms(), [])
 })
 
@@ -96,14 +93,14 @@ test('a drill that passes says nothing about the backups in another repository',
   t.not(mesh.drill(), '')
   mesh.lives({}, { sign: 'agent' })
   await mesh.type(DRILL.replace('/nas', '/usb'), 'bb-1')
-  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-drill'])
 })
 
 test('a guest without a sign is a note, unless its VM has given one before', async (t) => {
   const mesh = await backedUp()
   mesh.lives({}, {})
   t.regex(await mesh.type(DRILL, 'bb-1', 1), /web was restored, boot not seen/)
-  t.deepEqual(mesh.problems(), ['watch unseen-boot'])
+  t.deepEqual(mesh.backupProblems(), ['watch unseen-boot'])
 
   mesh.lives({ sign: 'balloon' }, {})
   t.regex(mesh.drill(), /no sign of life within 10 minutes, although its VM has given one before/)
@@ -111,7 +108,7 @@ test('a guest without a sign is a note, unless its VM has given one before', asy
   t.is(mesh.drill(), '')
   mesh.lives({}, {})
   t.regex(mesh.drill(), /although its VM has given one before/)
-  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-drill'])
 })
 
 test('wait names the sign of a guest that has booted, and fails at a dead end', async (t) => {
@@ -131,13 +128,13 @@ test('a failed verification lasts through new backups, until a verification succ
   const frames = mesh.cluster.places.repositories.get('/nas')?.frames ?? new Map<string, Uint8Array>()
   frames.delete(frames.keys().next().value ?? '')
   t.regex(await mesh.type('backup verify /nas --plain', 'bb-1', 1), /1 of 1 cannot be restored/)
-  t.deepEqual(mesh.problems(), ['act failed-verification'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-verification'])
   await mesh.type('vm backup aa/web --to /nas --plain', 'bb-1')
-  t.deepEqual(mesh.problems(), ['act failed-verification'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-verification'])
   const [damaged] = mesh.cluster.places.backupsIn('/nas')
   await mesh.type(`backup prune /nas aa/web --point ${damaged?.point.id} --plain --yes`, 'bb-1')
   await mesh.type('backup verify /nas --plain', 'bb-1')
-  t.deepEqual(mesh.problems(), [])
+  t.deepEqual(mesh.backupProblems(), [])
 })
 
 test('a backup that fails is a problem until a later one succeeds, also without a schedule', async (t) => {
@@ -146,9 +143,9 @@ test('a backup that fails is a problem until a later one succeeds, also without 
   mesh.host('aa-1').kill()
   mesh.until('the backup fails', () => mesh.job('bb-1', job)?.state === 'failed', 300_000)
   mesh.host('aa-1').start()
-  t.deepEqual(mesh.problems(), ['act failed-backup'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-backup'])
   await mesh.type('vm backup aa/web --to /nas --plain', 'bb-1')
-  t.deepEqual(mesh.problems(), [])
+  t.deepEqual(mesh.backupProblems(), [])
 })
 
 test('a failed drill is not disproved by a boot that was not seen, nor by an older backup', async (t) => {
@@ -159,12 +156,12 @@ test('a failed drill is not disproved by a boot that was not seen, nor by an old
   t.regex(mesh.drill(), /panicked/)
   mesh.lives({}, {})
   t.regex(mesh.drill(), /boot not seen/)
-  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-drill'])
   mesh.lives({}, { sign: 'agent' })
   await mesh.type(`${DRILL} --point ${backups[0]?.id}`, 'bb-1')
-  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-drill'])
   t.is(mesh.drill(), '')
-  t.deepEqual(mesh.problems(), [])
+  t.deepEqual(mesh.backupProblems(), [])
 })
 
 test('the failed drill of a replica is a problem until a later one passes', async (t) => {
@@ -173,10 +170,10 @@ test('the failed drill of a replica is a problem until a later one passes', asyn
   mesh.run(60_000)
   mesh.lives({}, { deadEnd: 'panic' })
   await mesh.type('site recover aa --to bb --drill', 'bb-1', 1)
-  t.deepEqual(mesh.problems(), ['act failed-replica-drill'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-replica-drill'])
   mesh.lives({}, { sign: 'agent' })
   await mesh.type('site recover aa --to bb --drill', 'aa-2')
-  t.deepEqual(mesh.problems(), [])
+  t.deepEqual(mesh.backupProblems(), [])
 })
 
 test('a scheduled backup counts only while its writer confirms it, and no drill speaks against it', async (t) => {
@@ -207,7 +204,7 @@ test('a verification or a drill that finds no repository is a problem of the VMs
     t.is(mesh.loss(), 'since')
     mesh.cluster.places.repositories.delete('/nas')
     await mesh.type(line, 'bb-1', 1)
-    t.deepEqual(mesh.problems(), ['act failed-backup'])
+    t.deepEqual(mesh.backupProblems(), ['act failed-backup'])
     t.is(mesh.loss(), 'unknown')
   }
 })
@@ -218,9 +215,9 @@ test('a VM whose only record is damaged fails its drill and its verification', a
   const unreadable = [`points/${mesh.id}/${mesh.cluster.places.backupsIn('/nas')[0]?.point.id}`]
   port.list = (...terms) => (terms.at(-1) as Done<Listing>)(ok({ backups: [], unreadable }))
   t.regex(await mesh.type(DRILL, 'bb-1', 1), /damaged: no backup of aa\/web can be read/)
-  t.deepEqual(mesh.problems(), ['act failed-drill'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-drill'])
   t.regex(await mesh.type('backup verify /nas aa/web --plain', 'bb-1', 1), /1 of 1 cannot be restored/)
-  t.deepEqual(mesh.problems(), ['act failed-verification'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-verification'])
 })
 
 test('a host that has just restarted does not say that a VM has no copy', async (t) => {
@@ -252,10 +249,10 @@ test('a peer that restarts while the site of a VM is off keeps its findings, and
   mesh.restart('bb-1')
   mesh.run(60_000)
   for (const name of ['aa-1', 'aa-2']) mesh.host(name).start()
-  t.deepEqual(mesh.problems(), ['act failed-verification'])
+  t.deepEqual(mesh.backupProblems(), ['act failed-verification'])
   mend()
   await mesh.type('backup verify /nas --plain', 'bb-1')
-  t.deepEqual(mesh.problems(), [])
+  t.deepEqual(mesh.backupProblems(), [])
 })
 
 test('a host that has just restarted does not count a backup that has failed its verification', async (t) => {

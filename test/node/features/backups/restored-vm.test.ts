@@ -6,10 +6,7 @@ import { TypedMesh } from '../../typed-mesh.ts'
 
 class Sites extends TypedMesh {
   constructor() {
-    super([
-      { name: 'aa', peers: 1 },
-      { name: 'bb', peers: 2 },
-    ])
+    super([1, 2])
     this.running('db', 'aa-1')
   }
 

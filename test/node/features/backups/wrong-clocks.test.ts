@@ -17,7 +17,7 @@ const path = '/nas'
 
 class Shop extends Mesh {
   constructor(peers = 1) {
-    super([{ name: 'aa', peers }])
+    super([peers])
     this.running('till', 'aa-1')
     this.value('aa-1', 'backup.open', { path, plain: true, writes: true, isNew: true })
   }

@@ -1,7 +1,6 @@
 /** `failover: site` on simulated peers: when a VM is armed, what operators are told, and what a lease holds up. */
 import test from 'ava'
 import { Runner } from '../../../../node/base/routine.ts'
-import type { ProblemView } from '../../../../node/rpc/views.ts'
 import { proposeMesh } from '../../../../node/toolkit/logs.ts'
 import { priceOfSiteFailover } from '../../../../node/vm/protection/site-failover.ts'
 import { SITE_LEASE_MS } from '../../../../protocols/limits.ts'
@@ -18,18 +17,24 @@ test('a site that is cut off freezes its armed VMs and no others, and the holder
   const frozenMs = mesh.until('db is frozen', () => mesh.whereRuns(db).length === 0, 40_000)
   t.true(frozenMs >= 24_000 && frozenMs <= 30_000, `${frozenMs}`)
   mesh.run(3_000)
-  t.regex(mesh.problem('aa-1', 'cut-off-vm'), /neither bb\/bb-1 nor a majority of the mesh/)
-  t.regex(mesh.problem('aa-1', 'own-line'), /Its VMs run on, except those that another site may take over/)
-  t.regex(mesh.problem('bb-1', 'cut-off-site'), /db and web are armed, so bb\/bb-1 takes them over/)
+  t.regex(mesh.problemText('aa-1', 'cut-off-vm'), /neither bb\/bb-1 nor a majority of the mesh/)
+  t.regex(
+    mesh.problemText('aa-1', 'own-line'),
+    /Its VMs run on, except those that another site may take over/,
+  )
+  t.regex(mesh.problemText('bb-1', 'cut-off-site'), /db and web are armed, so bb\/bb-1 takes them over/)
   t.like(mesh.typed('bb-1', 'vm.failover.plan', { name: 'aa/db' }), { failure: { code: 'FAILOVER_DUE' } })
   mesh.until('web runs at the holder', () => mesh.whereRuns(web).join() === 'bb-1')
   t.deepEqual([mesh.whereRuns(db), mesh.whereRuns(till)], [['bb-1'], ['aa-1']])
-  t.regex(mesh.problem('bb-1', 'recovered-site'), /aa has stopped renewing the lease: .* are frozen there/)
+  t.regex(
+    mesh.problemText('bb-1', 'recovered-site'),
+    /aa has stopped renewing the lease: .* are frozen there/,
+  )
 
   mesh.cluster.network.heal('aa')
   mesh.untilMark(db, 'armed', 'bb-1')
   t.is(mesh.mark(db, 'bb-1')?.at, 'aa/aa-1')
-  t.regex(mesh.problem('bb-1', 'recovered-site'), /and up to 30 s more unless aa lost power\. aa is back/)
+  t.regex(mesh.problemText('bb-1', 'recovered-site'), /and up to 30 s more unless aa lost power\. aa is back/)
   t.true(mesh.points('bb-1', 'db').some(({ cause, holders }) => cause === 'kept' && holders.includes('aa-1')))
   const events = JSON.stringify(mesh.value('aa-1', 'events', { limit: 500 }))
   t.regex(events, /db ended: killed, because it is placed elsewhere under 2\.1/)
@@ -43,17 +48,17 @@ test('a takeover that does not happen is a problem at every site that has the ma
   mesh.run(11_000)
   const spec = { ...specNamed('filler'), memoryMiB: 640 }
   mesh.value('bb-1', 'vm.create', { spec, host: 'bb-1' })
-  const hasProblem = (at: string): boolean => !mesh.problem(at, 'overdue-takeover').startsWith('undefined')
+  const hasProblem = (at: string): boolean => mesh.problemText(at, 'overdue-takeover') !== ''
   mesh.run(60_000)
   t.false(hasProblem('bb-1'))
   mesh.run(90_000)
   t.regex(
-    mesh.problem('bb-1', 'overdue-takeover'),
+    mesh.problemText('bb-1', 'overdue-takeover'),
     /^web at aa has not been taken over.*has failed to start it.*memory/,
   )
-  t.regex(mesh.problem('cc-1', 'overdue-takeover'), /bb\/bb-1, has not started it/)
+  t.regex(mesh.problemText('cc-1', 'overdue-takeover'), /bb\/bb-1, has not started it/)
   t.false(hasProblem('aa-1'))
-  const advised = mesh.value<ProblemView[]>('cc-1', 'problems', {}).map(({ next }) => next.join(' '))
+  const advised = mesh.problems('cc-1').map(({ next }) => next.join(' '))
   t.true(advised.includes('godwit site recover aa --to bb --dry-run'))
   const { err, out } = await mesh.commandLine('site recover aa --to bb --dry-run', 'cc-1')
   t.regex(out + err, /web .*memory/)
@@ -62,8 +67,8 @@ test('a takeover that does not happen is a problem at every site that has the ma
   for (const name of ['bb-1', 'cc-1']) mesh.host(name).cutPower()
   for (const name of ['bb-1', 'cc-1']) mesh.host(name).start()
   mesh.run(150_000)
-  t.regex(mesh.problem('bb-1', 'overdue-takeover'), /^web at aa has not been taken over.*memory/)
-  t.true(mesh.problem('cc-1', 'overdue-takeover').startsWith(`${id} at aa has not been taken over`))
+  t.regex(mesh.problemText('bb-1', 'overdue-takeover'), /^web at aa has not been taken over.*memory/)
+  t.true(mesh.problemText('cc-1', 'overdue-takeover').startsWith(`${id} at aa has not been taken over`))
   mesh.value('bb-1', 'vm.delete', { name: 'filler' })
   mesh.until('the holder runs it', () => mesh.whereRuns(id).join() === 'bb-1', 60_000)
   t.false(hasProblem('bb-1'))
@@ -75,15 +80,15 @@ test('a VM that is disarmed while its site is silent is no longer said to be tak
   mesh.run(5_000)
   mesh.cluster.network.cutSite('aa')
   mesh.run(20_000)
-  t.regex(mesh.problem('cc-1', 'cut-off-site'), /web is armed/)
+  t.regex(mesh.problemText('cc-1', 'cut-off-site'), /web is armed/)
   // A holder disarms its VMs when its peer stops in an orderly way.
   const holder = mesh.host('bb-1')
   holder.stop(() => holder.start())
   mesh.run(60_000)
   t.deepEqual(mesh.whereRuns(id), [])
   t.like(mesh.value('cc-1', 'vm.list', {}), [{ siteFailover: { state: 'unarmed', at: 'bb/bb-1' } }])
-  t.regex(mesh.problem('cc-1', 'cut-off-site'), /^Site aa is cut off/)
-  t.notRegex(mesh.problem('cc-1', 'cut-off-site'), /is armed/)
+  t.regex(mesh.problemText('cc-1', 'cut-off-site'), /^Site aa is cut off/)
+  t.notRegex(mesh.problemText('cc-1', 'cut-off-site'), /is armed/)
 })
 
 test('only the sites of a lease may disarm it, and the repeats of a refused proposal are logged once', (t) => {
@@ -116,7 +121,7 @@ test('a mesh that would lose its majority with the site arms nothing, and says w
   const id = mesh.add('web')
   mesh.run(45_000)
   t.like(mesh.mark(id), { state: 'unarmed', why: 'the mesh has no majority without aa' })
-  t.regex(mesh.problem('aa-1', 'no-site-failover'), /Add a host at a third site/)
+  t.regex(mesh.problemText('aa-1', 'no-site-failover'), /Add a host at a third site/)
   mesh.cluster.network.cutSite('aa')
   t.true(mesh.longestStall(id, 45_000) < 500)
 })
@@ -215,9 +220,7 @@ test('`status` advises `site return` only for a VM that a takeover has left away
     mesh.until('the holder runs it', () => mesh.whereRuns(id).join() === holder, 60_000)
     mesh.cluster.network.heal(site)
     mesh.untilMark(id, 'armed', holder)
-    return JSON.stringify(
-      mesh.value<ProblemView[]>(holder, 'problems', {}).find(({ kind }) => kind === 'recovered-site'),
-    )
+    return JSON.stringify(mesh.problems(holder).find(({ kind }) => kind === 'recovered-site'))
   }
   t.regex(adviceAfterLossOf('aa', 'bb-1') ?? '', /"site","return","aa"/)
   t.regex(adviceAfterLossOf('bb', 'aa-1') ?? '', /"vm","points","aa\/web"/)

@@ -3,7 +3,7 @@ import test from 'ava'
 import { long } from '../../../tier.ts'
 import { PairMesh } from './support.ts'
 
-const site = (): PairMesh => new PairMesh([{ name: 'aa', peers: 3 }], 3)
+const site = (): PairMesh => new PairMesh([3], 3)
 
 test('the standby takes the VM of a host without power, which becomes the standby when it returns', (t) => {
   const mesh = site()

@@ -3,7 +3,7 @@ import test from 'ava'
 import { macOf } from '../../../../node/vm/mac.ts'
 import { forkedSpec } from '../../../../node/features/points/host/forked-spec.ts'
 import type { FailoverPlan } from '../../../../node/rpc/operations/failover.ts'
-import type { ProblemView, VmView } from '../../../../node/rpc/views.ts'
+import type { VmView } from '../../../../node/rpc/views.ts'
 import { metaDataOf } from '../../../../node/vm/user-data/meta-data.ts'
 import { specOf } from '../../../../node/vm/spec/stored-spec.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
@@ -35,7 +35,7 @@ test('a fork has the cards and the instance of its VM', (t) => {
 })
 
 test('a takeover needs force, and the host that returns ends its guest and keeps its disks', (t) => {
-  const mesh = new PointMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PointMesh([3])
   const id = mesh.running('web', 'aa-2')
   protect(mesh, 'aa-3')
   mesh.run(3_000)
@@ -45,7 +45,7 @@ test('a takeover needs force, and the host that returns ends its guest and keeps
   mesh.host('aa-2').kill()
   untilLost(mesh, 'aa-1')
   untilLost(mesh, 'aa-3')
-  t.regex(mesh.value<ProblemView[]>('aa-1', 'problems', {})[0]?.text ?? '', /godwit vm failover aa\/web /)
+  t.regex(mesh.problems('aa-1')[0]?.text ?? '', /godwit vm failover aa\/web /)
   t.like(mesh.value('aa-1', 'vm.failover.plan', { name: 'web' }), {
     mode: 'takeover',
     host: 'aa-2',
@@ -66,10 +66,7 @@ test('a takeover needs force, and the host that returns ends its guest and keeps
 })
 
 long('the copy that a move has left is enough, typed at another site', (t) => {
-  const mesh = new PointMesh([
-    { name: 'aa', peers: 3 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new PointMesh([3, 1])
   const id = mesh.running('web', 'aa-2')
   mesh.movesTo('aa-2', 'web', 'aa-3')
   mesh.run(20_000)
@@ -83,7 +80,7 @@ long('the copy that a move has left is enough, typed at another site', (t) => {
 })
 
 long('a takeover ends the move during which the host has died', (t) => {
-  const mesh = new PointMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PointMesh([3])
   const id = mesh.running('web', 'aa-2')
   protect(mesh, 'aa-3')
   mesh.run(10_000)
@@ -100,10 +97,7 @@ long('a takeover ends the move during which the host has died', (t) => {
 
 for (const seed of seedsUpTo(6, []))
   long(`over a flapping link with killed peers, a fork has all that was called safe (${seed})`, (t) => {
-    const mesh = new PointMesh([
-      { name: 'aa', peers: 1 },
-      { name: 'bb', peers: 1 },
-    ])
+    const mesh = new PointMesh([1, 1])
     const { network } = mesh.cluster
     const id = mesh.running('web', 'aa-1')
     protect(mesh, 'bb')

@@ -4,9 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import { createKey } from '../../../../node/cli/credentials/signing-key.ts'
-import type { ProblemView, StatusView } from '../../../../node/rpc/views.ts'
+import type { StatusView } from '../../../../node/rpc/views.ts'
 import { keyInLine } from '../../../../protocols/signatures.ts'
-import { specNamed } from '../../../../simulator/operators.ts'
 import { type Ran, Terminals } from '../../../../simulator/terminals.ts'
 import { long } from '../../../tier.ts'
 import { PairMesh } from './support.ts'
@@ -22,30 +21,24 @@ class Sites extends PairMesh {
   readonly #terminals = new Terminals(this.world, shell)
 
   constructor(...peers: number[]) {
-    super(peers.map((count, at) => ({ name: ['aa', 'bb', 'cc'][at] ?? '', peers: count })))
+    super(peers)
     this.run(20_000)
   }
 
   /** Types a command in a script, or at a terminal if there is an `answer` to its question. */
-  type(at: string, line: string, answer?: string): Promise<Ran> {
+  command(at: string, line: string, answer?: string): Promise<Ran> {
     const typed = this.#terminals.type(this.host(at), line.split(' '), answer, answer !== undefined)
     return this.#terminals.drive(typed, this.world.nowMs + 600_000, () => {})
   }
 
   add(name: string, at: string, holder?: string): string {
-    const spec = { ...specNamed(name), ...(holder && { protect: { replicas: [holder], rpo: '15s' } }) }
-    const { id } = this.value<{ id: string }>(at, 'vm.create', { spec, start: true, dryRun: false })
-    this.until(`${name} runs`, () => this.whereRuns(id).length > 0)
+    const id = this.launch(name, holder ? { protect: { replicas: [holder], rpo: '15s' } } : {}, at)
     this.run(15_000)
     return id
   }
 
   lose(site = 'aa'): void {
     for (const host of this.cluster.hostsOf(site)) host.cutPower()
-  }
-
-  problems(at: string): ProblemView[] {
-    return this.value<ProblemView[]>(at, 'problems', {})
   }
 
   generations(): number[] {
@@ -64,7 +57,7 @@ test('one command right after the loss asks once, and the advice of status leads
   const id = mesh.add('web', 'aa-1', 'bb')
   const { node } = mesh.host('bb-1')
   mesh.lose()
-  t.is((await mesh.type('bb-1', RECOVER, 'n')).code, 1)
+  t.is((await mesh.command('bb-1', RECOVER, 'n')).code, 1)
   t.regex(
     mesh.problems('bb-1').find(({ kind }) => kind === 'undecided-mesh')?.text ?? '',
     new RegExp(RECOVER),
@@ -75,12 +68,12 @@ test('one command right after the loss asks once, and the advice of status leads
     `${RECOVER} --dry-run`,
     'site recover aa --to bb --recover-mesh',
   ])
-    t.is((await mesh.type('bb-1', line)).code, 4, line)
-  t.regex((await mesh.type('bb-1', `${RECOVER} --yes`, '')).err, new RegExp(`try: godwit ${SCRIPTED}`))
-  t.is((await mesh.type('bb-1', `${SCRIPTED} --dry-run`)).code, 0)
+    t.is((await mesh.command('bb-1', line)).code, 4, line)
+  t.regex((await mesh.command('bb-1', `${RECOVER} --yes`, '')).err, new RegExp(`try: godwit ${SCRIPTED}`))
+  t.is((await mesh.command('bb-1', `${SCRIPTED} --dry-run`)).code, 0)
   t.deepEqual(mesh.generations(), [0])
 
-  const { code, err } = await mesh.type('bb-1', RECOVER, 'y')
+  const { code, err } = await mesh.command('bb-1', RECOVER, 'y')
   t.is(code, 0, err)
   t.regex(err, /web comes back on bb-1, as it was at .*; it loses/)
   t.deepEqual(err.match(/^.*\[y\/N\]/gm), [
@@ -103,11 +96,11 @@ test('one command right after the loss asks once, and the advice of status leads
       mesh.problems(at).map(({ next }) => next.join(' ')),
       ['godwit site return aa'],
     )
-  t.is((await mesh.type('bb-1', 'site return aa')).code, 0)
+  t.is((await mesh.command('bb-1', 'site return aa')).code, 0)
   t.deepEqual(mesh.whereRuns(id), ['aa-1'])
   for (const at of ['aa-1', 'bb-1']) mesh.reboot(at)
   mesh.run(40_000)
-  for (const at of ['aa-1', 'bb-1']) t.regex((await mesh.type(at, 'status')).out, /All is well/)
+  for (const at of ['aa-1', 'bb-1']) t.regex((await mesh.command(at, 'status')).out, /All is well/)
   t.deepEqual(damage().filter(Boolean), [])
 })
 
@@ -115,12 +108,12 @@ for (const hasVm of [false, true])
   test(`a site ${hasVm ? 'whose VM has no replica' : 'without VMs'} gives up its majority too`, async (t) => {
     const mesh = new Sites(1, 1)
     if (hasVm) mesh.add('web', 'aa-1')
-    t.is((await mesh.type('bb-1', `${SCRIPTED} --yes`)).code, 4)
+    t.is((await mesh.command('bb-1', `${SCRIPTED} --yes`)).code, 4)
     mesh.lose()
-    const { code, err, out } = await mesh.type('bb-1', `${SCRIPTED} --yes`)
+    const { code, err, out } = await mesh.command('bb-1', `${SCRIPTED} --yes`)
     t.is(code, 0, err)
     t.is(/web +left/.test(out), hasVm)
-    t.is((await mesh.type('bb-1', 'peer remove aa/aa-1 --force --yes')).code, 0)
+    t.is((await mesh.command('bb-1', 'peer remove aa/aa-1 --force --yes')).code, 0)
   })
 
 long('a VM whose replica is on a silent host does not count as one without a replica', async (t) => {
@@ -130,7 +123,7 @@ long('a VM whose replica is on a silent host does not count as one without a rep
   mesh.lose('cc')
   mesh.lose()
   mesh.run(60_000)
-  const { code, err } = await mesh.type('bb-1', `${SCRIPTED} --yes`)
+  const { code, err } = await mesh.command('bb-1', `${SCRIPTED} --yes`)
   t.is(code, 5, err)
   t.regex(err, /the mesh was recovered[^]*replicas may be on cc-1/)
   t.deepEqual(mesh.whereRuns(id), [])
@@ -146,7 +139,10 @@ long('both sides of a cut take the VMs of the other, and each VM runs once after
     ['aa-2', 'bb', 'aa'],
     ['bb-2', 'aa', 'bb'],
   ] as const) {
-    const { code, err } = await mesh.type(at, `site recover ${lost} --to ${to} --force --recover-mesh --yes`)
+    const { code, err } = await mesh.command(
+      at,
+      `site recover ${lost} --to ${to} --force --recover-mesh --yes`,
+    )
     t.is(code, 0, err)
   }
   t.is(new Set(mesh.generations()).size, 2)
@@ -163,7 +159,7 @@ long('a site that is cut off from a majority of other sites recovers no mesh', a
   const mesh = new Sites(1, 1, 1)
   const id = mesh.add('web', 'aa-1', 'bb')
   mesh.cluster.network.cutSite('bb')
-  t.not((await mesh.type('bb-1', `${SCRIPTED} --yes`)).code, 0)
+  t.not((await mesh.command('bb-1', `${SCRIPTED} --yes`)).code, 0)
   t.like(mesh.typed('bb-1', 'site.recover.mesh', { name: 'aa', to: 'bb' }), { value: { on: '' } })
   t.deepEqual(mesh.generations(), [0, 0, 0])
   t.deepEqual(mesh.whereRuns(id), ['aa-1'])
@@ -177,11 +173,11 @@ long('the newest surviving log is recovered, wherever the command is typed', asy
   const [newest, behind] = votes('bb-1') ? ['bb-1', 'bb-2'] : ['bb-2', 'bb-1']
   // The peer without a vote misses the last change, and takes no entry from its neighbour.
   Object.assign(mesh.context(behind).agreement.mesh, { learn: () => undefined })
-  t.is((await mesh.type('aa-1', 'project create late')).code, 0)
+  t.is((await mesh.command('aa-1', 'project create late')).code, 0)
   mesh.run(5_000)
   mesh.lose()
-  t.notRegex((await mesh.type(behind, 'project list')).out, /late/)
-  const typed = mesh.type(behind, `${SCRIPTED} --yes`)
+  t.notRegex((await mesh.command(behind, 'project list')).out, /late/)
+  const typed = mesh.command(behind, `${SCRIPTED} --yes`)
   const letFollow = (): void => {
     if (mesh.context(newest).agreement.mesh.generation === 0) mesh.world.after(100, letFollow)
     else Reflect.deleteProperty(mesh.context(behind).agreement.mesh, 'learn')
@@ -190,7 +186,7 @@ long('the newest surviving log is recovered, wherever the command is typed', asy
   const { code, err } = await typed
   t.is(code, 0, err)
   t.regex(err, new RegExp(`from what ${newest} knows`))
-  t.regex((await mesh.type(behind, 'project list')).out, /late/)
+  t.regex((await mesh.command(behind, 'project list')).out, /late/)
 })
 
 long('a limited site is refused, and follows the recovery of a trusted site', async (t) => {
@@ -198,7 +194,7 @@ long('a limited site is refused, and follows the recovery of a trusted site', as
   mesh.limitThird()
   const voter = mesh.cluster.leader('mesh')?.terms.site ?? ''
   const other = voter === 'aa' ? 'bb' : 'aa'
-  t.is((await mesh.type('aa-1', `site grant cc --role operator --site ${voter}`)).code, 0)
+  t.is((await mesh.command('aa-1', `site grant cc --role operator --site ${voter}`)).code, 0)
   mesh.run(3_000)
   mesh.lose(voter)
   mesh.run(60_000)
@@ -208,9 +204,9 @@ long('a limited site is refused, and follows the recovery of a trusted site', as
     ['cc', other],
     [other, 'cc'],
   ] as const)
-    t.is((await mesh.type(`${at}-1`, line(to))).code, 3, `at ${at} to ${to}`)
+    t.is((await mesh.command(`${at}-1`, line(to))).code, 3, `at ${at} to ${to}`)
   t.deepEqual(mesh.generations(), [0, 0])
-  t.is((await mesh.type(`${other}-1`, line(other))).code, 0)
+  t.is((await mesh.command(`${other}-1`, line(other))).code, 0)
   mesh.run(30_000)
   t.true(mesh.generations().every((generation) => generation > 0))
   t.truthy(mesh.context('cc-1').agreement.mesh.state.sites[mesh.context('cc-1').config.identity.site]?.limits)
@@ -222,16 +218,16 @@ long('a site with signers is given up only by a signer, and follows once that is
   for (const host of mesh.cluster.hosts) host.signers.push(KEY)
   mesh.run(5_000)
   mesh.lose()
-  t.regex((await mesh.type('bb-1', `${SCRIPTED} --yes`)).err, /sign/)
+  t.regex((await mesh.command('bb-1', `${SCRIPTED} --yes`)).err, /sign/)
   t.deepEqual(mesh.generations(), [0])
-  const { code, err } = await mesh.type('bb-1', `${SCRIPTED} --yes --sign-with key`)
+  const { code, err } = await mesh.command('bb-1', `${SCRIPTED} --yes --sign-with key`)
   t.is(code, 0, err)
   t.regex(err, /raft confirm/)
   mesh.host('aa-1').start()
   mesh.run(40_000)
   const { next = [], on } = mesh.problems('bb-1').find(({ kind }) => kind === 'unconfirmed-host') ?? {}
   t.is(on, 'aa-1')
-  t.is((await mesh.type('aa-1', next.slice(1).join(' '))).code, 0)
+  t.is((await mesh.command('aa-1', next.slice(1).join(' '))).code, 0)
   mesh.run(60_000)
   t.deepEqual(mesh.whereRuns(id), ['bb-1'])
   t.false(mesh.problems('bb-1').some(({ kind }) => kind === 'unconfirmed-host'))

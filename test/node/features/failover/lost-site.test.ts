@@ -2,9 +2,8 @@
 import test from 'ava'
 import { OPERATIONS } from '../../../../node/rpc/operations.ts'
 import type { RecoveryPlan } from '../../../../node/rpc/operations/lost-site.ts'
-import type { ProblemView, SiteView } from '../../../../node/rpc/views.ts'
+import type { SiteView } from '../../../../node/rpc/views.ts'
 import { specOf } from '../../../../node/vm/spec/stored-spec.ts'
-import { specNamed } from '../../../../simulator/operators.ts'
 import { long } from '../../../tier.ts'
 import { PairMesh } from './support.ts'
 
@@ -15,17 +14,11 @@ const protect = { replicas: ['bb'], rpo: '15s' }
 class Sites extends PairMesh {
   /** With three sites the mesh keeps its majority without aa. */
   constructor(peers: readonly number[] = [1, 1, 1]) {
-    super(peers.map((count, at) => ({ name: ['aa', 'bb', 'cc'][at] ?? '', peers: count })))
+    super(peers)
   }
 
   add(name: string, more: object = { protect }, at = 'aa-1'): string {
-    const { id } = this.value<{ id: string }>(at, 'vm.create', {
-      spec: { ...specNamed(name), ...more },
-      start: true,
-      dryRun: false,
-    })
-    this.until(`${name} runs`, () => this.whereRuns(id).length > 0)
-    return id
+    return this.launch(name, more, at)
   }
 
   untilLost(): void {
@@ -42,11 +35,6 @@ class Sites extends PairMesh {
     const plan = this.typed<RecoveryPlan>('bb-1', 'site.recover.plan', ORDER)
     if (!plan.ok) throw new Error(JSON.stringify(plan))
     return plan.value
-  }
-
-  problem(kind: string): string {
-    const found = this.value<ProblemView[]>('bb-1', 'problems', {}).find((each) => each.kind === kind)
-    return `${found?.title}. ${found?.text}`
   }
 
   untilGivenUp(id: string): void {
@@ -79,7 +67,7 @@ test('the VMs of a site that is cut off come back in order, and it ends its gues
   mesh.cluster.network.cutSite('aa')
   t.like(mesh.typed('bb-1', 'site.recover', FORCED), { failure: { code: 'SITE_JUST_SILENT' } })
   mesh.untilLost()
-  t.regex(mesh.problem('cut-off-site'), /godwit site recover aa --to bb /)
+  t.regex(mesh.problemText('bb-1', 'cut-off-site'), /godwit site recover aa --to bb /)
   const { vms } = mesh.plan()
   t.deepEqual(
     vms.map(({ name, state }) => `${name} ${state}`),
@@ -94,7 +82,7 @@ test('the VMs of a site that is cut off come back in order, and it ends its gues
   })
   t.deepEqual(mesh.whereRuns(app), ['aa-1', 'bb-1'])
   t.like(mesh.context('bb-1').agreement.mesh.state.homes[db], { unsafe: true, epoch: [0, 2, 0, 1] })
-  t.regex(mesh.problem('recovered-site'), /^2 VMs of aa were recovered at bb\. .* only cut off/)
+  t.regex(mesh.problemText('bb-1', 'recovered-site'), /^2 VMs of aa were recovered at bb\. .* only cut off/)
   mesh.cluster.network.heal()
   for (const id of [db, app]) mesh.untilGivenUp(id)
   t.deepEqual(mesh.whereRuns(db), ['bb-1'])
@@ -104,7 +92,7 @@ test('the VMs of a site that is cut off come back in order, and it ends its gues
     mesh.points('bb-1', 'db').find(({ cause }) => cause === 'kept'),
     { holders: ['aa-1'] },
   )
-  t.regex(mesh.problem('recovered-site'), /aa is back/)
+  t.regex(mesh.problemText('bb-1', 'recovered-site'), /aa is back/)
 })
 
 long('a mesh that has lost its majority is recovered first, and the VM can move back later', (t) => {

@@ -33,7 +33,7 @@ for (const [run, mib] of [
   [long, 24],
 ] as const)
   run(`a live move to the standby sends none of the ${mib} MiB that the guest has written`, (t) => {
-    const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+    const mesh = new PairMesh([3])
     const { host, id, standby } = written(mesh, mib * MIB)
     const other = ['aa-1', 'aa-2', 'aa-3'].find((name) => name !== host && name !== standby)
     const forecast = (to: string | undefined): number => {
@@ -70,7 +70,7 @@ for (const [run, mib] of [
   })
 
 test('a VM with a damaged chunk moves to its standby, and to no other host', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PairMesh([3])
   const { host, id, standby } = written(mesh, 0)
   const other = ['aa-1', 'aa-2', 'aa-3'].find((name) => name !== host && name !== standby)
   const { retention } = mesh.host(host).node!.context
@@ -82,7 +82,7 @@ test('a VM with a damaged chunk moves to its standby, and to no other host', (t)
 })
 
 long('a drain does not wait for the host that it has emptied to be the standby', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PairMesh([3])
   const { host, id, standby } = written(mesh, 0)
   mesh.value(host, 'peer.drain', { name: host, undo: false })
   t.like(mesh.ended(host, 'vm.move', { name: 'web', to: standby, mode: 'live' }), { state: 'done' })

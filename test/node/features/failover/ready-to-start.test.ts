@@ -19,16 +19,13 @@ const replicaAt = (holder: string) => ({ protect: { replicas: [holder], rpo: '15
 class Scene extends PairMesh {
   constructor(...sites: (readonly [name: string, peers: number])[]) {
     super(sites.map(([name, peers]) => ({ name, peers })))
-    for (const host of this.cluster.hosts) host.abilities = ABILITIES
+    this.equip(ABILITIES)
     this.run(15_000)
   }
 
   /** Runs the VM web on aa-1. */
   web(more: object): string {
-    const order = { spec: { ...specNamed('web'), ...more }, host: 'aa-1', start: true, dryRun: false }
-    const { id } = this.value<{ id: string }>('aa-1', 'vm.create', order)
-    this.until('web runs', () => this.whereRuns(id).length > 0)
-    return id
+    return this.launch('web', more, 'aa-1', 'aa-1')
   }
 
   /** User data with a secret that only aa-1 can open. */

@@ -1,6 +1,5 @@
 /** `vm failover` for a VM whose whole site is silent: what it needs, and what the site does when it returns. */
 import test from 'ava'
-import type { ProblemView } from '../../../../node/rpc/views.ts'
 import { describeFailure, nextStep } from '../../../../protocols/errors.ts'
 import { must } from '../../../../protocols/outcome.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
@@ -10,7 +9,7 @@ const FORCED = { name: 'aa/web', force: true }
 
 class Sites extends PointMesh {
   constructor(...peers: number[]) {
-    super(peers.map((count, at) => ({ name: ['aa', 'bb', 'cc'][at] ?? '', peers: count })))
+    super(peers)
   }
 
   /** Creates a VM on aa-1 that has replicas at bb. */
@@ -43,9 +42,7 @@ test('only the named VM comes back, and its host stops the original and keeps it
   mesh.run(60_000)
   t.deepEqual([mesh.whereRuns(web), mesh.whereRuns(db)], [['bb-1'], ['aa-1']])
   t.true(mesh.points('bb-1', web).some(({ cause }) => cause === 'kept'))
-  const problem = mesh
-    .value<ProblemView[]>('bb-1', 'problems', {})
-    .find(({ kind }) => kind === 'recovered-site')
+  const problem = mesh.problems('bb-1').find(({ kind }) => kind === 'recovered-site')
   t.regex(problem?.text ?? '', /web-aa lacks about the last.*aa is back.*keeps their disks/)
 })
 

@@ -1,5 +1,4 @@
 /** Simulated sites named aa, bb, cc and so on, whose VMs at aa have `failover: site` and a replica at bb. */
-import type { ProblemView } from '../../../../node/rpc/views.ts'
 import type { SiteFailoverMark } from '../../../../node/vm/vm-marks.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { Terminals } from '../../../../simulator/terminals.ts'
@@ -41,10 +40,5 @@ export class Sites extends PairMesh {
     const terminals = new Terminals(this.world)
     const ran = terminals.type(this.host(at), line.split(' '))
     return terminals.drive(ran, this.world.nowMs + 60_000, () => {})
-  }
-
-  problem(at: string, kind: string): string {
-    const found = this.value<ProblemView[]>(at, 'problems', {}).find((each) => each.kind === kind)
-    return `${found?.title}. ${found?.text}`
   }
 }

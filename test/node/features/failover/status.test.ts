@@ -21,7 +21,7 @@ function after(mesh: PairMesh, holds: () => boolean): number {
 }
 
 test('a healthy pair and a stopped VM are no problem, and a lost standby is one', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new PairMesh([3], 3)
   const id = mesh.paired('web', 'aa-1', 'aa-2')
   after(mesh, () => copyAt(mesh, 'aa-3')?.state === 'armed')
   t.deepEqual(kinds(mesh, 'aa-3'), [])
@@ -65,7 +65,7 @@ long('the other sites learn that a VM is armed, and its own that it is about to 
 })
 
 long('a VM that waits for a majority is a problem with a way out, also after a boot', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new PairMesh([3], 3)
   mesh.paired('web', 'aa-1', 'aa-2')
   for (const name of ['aa-2', 'aa-3']) mesh.host(name).cutPower()
   for (const isBooted of [false, true]) {
@@ -82,7 +82,7 @@ long('a VM that waits for a majority is a problem with a way out, also after a b
 })
 
 long('a key that a released version stored is shown without effect, and blocks no change', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new PairMesh([3], 3)
   const id = mesh.running('web', 'aa-1')
   const spec = writeSpec({ ...specOf(mesh.vm('aa-1', id) as SiteVm), failover: 'automatic' })
   mesh.context('aa-1').agreement.proposeSite({ kind: 'vm-spec', vm: id, name: 'web', spec }, () => {})
@@ -93,7 +93,7 @@ long('a key that a released version stored is shown without effect, and blocks n
 })
 
 long('no peer restarts while a copy of its site catches up', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new PairMesh([3], 3)
   const id = mesh.running('web', 'aa-1')
   const obstacles = (): readonly string[] => {
     const vms = mesh.value<VmView[]>('aa-1', 'vm.list', {})
@@ -107,7 +107,7 @@ long('no peer restarts while a copy of its site catches up', (t) => {
 })
 
 long('a standby whose log cannot be written is named as the reason, and is replaced', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new PairMesh([3], 3)
   const id = mesh.paired('web', 'aa-1', 'aa-2')
   mesh.host('aa-2').store.full = true
   mesh.value('aa-1', 'vm.restart', { name: 'web', kill: true })
@@ -135,7 +135,7 @@ test('a copy is not said twice to be catching up', (t) => {
 })
 
 long('a VM is not armed while the disk of its standby is full', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new PairMesh([3], 3)
   const id = mesh.paired('web', 'aa-1', 'aa-2')
   const { host } = mesh.context('aa-2').ports
   const sample = host.sample.bind(host)

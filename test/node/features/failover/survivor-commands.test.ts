@@ -36,7 +36,7 @@ async function type(mesh: PairMesh, at: string, line: string, reply?: string) {
 }
 
 long('the survivor takes over all VMs of the only voter, each after its dependencies', async (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 2 }])
+  const mesh = new PairMesh([2])
   const ids = ['app', 'db'].map((name) => mesh.paired(name, 'aa-1', 'aa-2', 'manual'))
   mesh.value('aa-1', 'vm.set', { name: 'app', changes: { dependsOn: ['db'] }, dryRun: false })
   mesh.run(2_000)
@@ -63,7 +63,7 @@ long('the survivor takes over all VMs of the only voter, each after its dependen
 })
 
 long('a forced start asks at a terminal, and a plain one names it', async (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new PairMesh([3], 3)
   const id = mesh.paired('web', 'aa-1', 'aa-2')
   for (const name of ['aa-2', 'aa-3']) mesh.host(name).cutPower()
   mesh.run(9_000)

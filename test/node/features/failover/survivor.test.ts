@@ -8,13 +8,13 @@ import { PairMesh } from './support.ts'
 const FORCE = { name: 'web', force: true }
 
 /** aa-1 is the only voter. */
-const twoHosts = (): PairMesh => new PairMesh([{ name: 'aa', peers: 2 }])
-const threeHosts = (): PairMesh => new PairMesh([{ name: 'aa', peers: 3 }], 3)
+const twoHosts = (): PairMesh => new PairMesh([2])
+const threeHosts = (): PairMesh => new PairMesh([3], 3)
 
 const journal = (mesh: PairMesh, at: string): string =>
   JSON.stringify(mesh.value(at, 'events', { level: 'info', limit: 500 }))
 const notice = (mesh: PairMesh, at: string): ProblemView | undefined =>
-  mesh.value<ProblemView[]>(at, 'problems', {}).find(({ kind }) => kind === 'taken-over')
+  mesh.problems(at).find(({ kind }) => kind === 'taken-over')
 
 test('the survivor of two hosts stops, starts and snapshots its VM, and reports that later', (t) => {
   const mesh = twoHosts()
@@ -52,10 +52,7 @@ for (const [first, second, wanted] of [
   })
 
 long('a failover does not choose between a copy and a point by a date in the future', (t) => {
-  const mesh = new PairMesh([
-    { name: 'aa', peers: 2 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new PairMesh([2, 1])
   mesh.paired('web', 'aa-1', 'aa-2', 'manual')
   mesh.host('aa-1').setDate(Date.UTC(2041, 0))
   mesh.value('bb-1', 'backup.open', { path: '/nas', plain: true, writes: true, isNew: true })

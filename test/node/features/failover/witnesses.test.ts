@@ -96,7 +96,7 @@ long('a site whose witness was removed from the mesh is advised to take another'
   const id = mesh.paired('web', 'aa-1', 'aa-2')
   mesh.value('aa-1', 'peer.remove', { name: 'bb/bb-2', force: true })
   mesh.run(60_000)
-  const problems = mesh.value<Answer<'problems'>>('aa-1', 'problems', {})
+  const problems = mesh.problems('aa-1')
   t.is(problems.find(({ kind }) => kind === 'unarmed-vm')?.next.join(' '), 'godwit site witness aa bb/bb-1')
   mesh.value('aa-1', 'site.witness', { name: 'aa', peer: 'bb-1' })
   mesh.untilCopy('aa-1', id, 'armed')

@@ -19,14 +19,9 @@ class Shops extends PairMesh {
   readonly #vm: object
 
   constructor(vm: object = {}) {
-    super([
-      { name: 'aa', peers: 1 },
-      { name: 'bb', peers: 3 },
-      { name: 'cc', peers: 1 },
-    ])
+    super([1, 3, 1])
     this.#vm = vm
-    for (const host of this.cluster.hosts)
-      host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
+    this.equip()
     for (const name of ['next', 'broken'])
       this.ask('aa-1', 'image.import', { name, path: `${name}.raw`, format: 'raw' })
     this.run(2_000)

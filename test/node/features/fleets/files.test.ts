@@ -16,15 +16,8 @@ import { longSerial } from '../../../tier.ts'
 import { fakeIo } from '../../cli/support.ts'
 import { Mesh } from '../../mesh.ts'
 
-const mesh = new Mesh(
-  [
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 1 },
-  ],
-  1,
-  16,
-)
-for (const host of mesh.cluster.hosts) host.abilities = ABILITIES
+const mesh = new Mesh([1, 1], 1, 16)
+mesh.equip(ABILITIES)
 // Until the hosts have announced them.
 mesh.run(30_000)
 const cwd = mkdtempSync(join(tmpdir(), 'godwit-files-'))

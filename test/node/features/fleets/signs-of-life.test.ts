@@ -1,6 +1,5 @@
 /** Rollouts of fleets without checks, which go by their guests' signs of life. */
 import test from 'ava'
-import type { Answer } from '../../../../node/rpc/operations.ts'
 import type { Life } from '../../../../node/vm/boot-trial.ts'
 import { ABILITIES } from '../../../pairs/simulated.ts'
 import { TypedMesh } from '../../typed-mesh.ts'
@@ -16,7 +15,7 @@ class Tills extends TypedMesh {
   readonly #behaviours = new Map<number, Behaviour>()
 
   constructor() {
-    super(['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })))
+    super([1, 1, 1])
     for (const host of this.cluster.hosts) {
       host.abilities = ABILITIES
       const firstLookMs = new Map<number, number>()
@@ -49,10 +48,8 @@ class Tills extends TypedMesh {
     )
   }
 
-  problems(): string[] {
-    return this.value<Answer<'problems'>>('aa-1', 'problems', {}).flatMap(({ kind, level }) =>
-      level === 'act' ? kind : [],
-    )
+  urgentProblems(): string[] {
+    return this.problems('aa-1').flatMap(({ kind, level }) => (level === 'act' ? kind : []))
   }
 }
 
@@ -95,11 +92,11 @@ test('without any sign, a dead disk goes back within a minute, and another updat
 
   t.regex(await mesh.apply(66, SILENT, 1), /cannot tell whether they work[^]*godwit fleet promote till/)
   t.deepEqual(mesh.memories(), [66, 64, 64])
-  t.deepEqual(mesh.problems(), ['unconfirmed-rollout'])
+  t.deepEqual(mesh.urgentProblems(), ['unconfirmed-rollout'])
   await mesh.type('fleet promote till')
   await mesh.type('fleet status till --wait')
   t.deepEqual(mesh.memories(), [66, 66, 66])
-  t.deepEqual(mesh.problems(), [])
+  t.deepEqual(mesh.urgentProblems(), [])
 })
 
 test('a rollback does not wait for a guest that is stuck in its boot to shut down', async (t) => {

@@ -22,12 +22,8 @@ class Shop extends Mesh {
   at = 'bb-1'
 
   constructor(peers = 1) {
-    super([
-      { name: 'aa', peers: 1 },
-      { name: 'bb', peers },
-    ])
-    for (const host of this.cluster.hosts)
-      host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
+    super([1, peers])
+    this.equip()
     for (const name of ['next', 'broken'])
       this.ask('aa-1', 'image.import', { name, path: `${name}.raw`, format: 'raw' })
     this.run(2_000)
@@ -134,7 +130,7 @@ long('a VM that came back under a new id is named for adoption, and its MAC addr
   shop.until('the deletion', () => shop.named() === undefined, 90_000)
   shop.value('aa-1', 'vm.create', { spec, site: 'bb', start: true, dryRun: false })
   shop.run(15_000)
-  t.like(shop.value('aa-1', 'problems', {}), [{ next: 'godwit fleet adopt till --site bb'.split(' ') }])
+  t.like(shop.problems('aa-1'), [{ next: 'godwit fleet adopt till --site bb'.split(' ') }])
   t.deepEqual(shop.order('adopt').changes, [])
   shop.rollOut('next', { vm: { nics: [{ kind: 'user', forwards: ['8080:80'] }] } })
   t.like(specOf(shop.named()).nics, [{ ...nics[0], forwards: ['8080:80'] }])

@@ -5,10 +5,7 @@ import { Mesh } from '../../mesh.ts'
 const cloud = { name: 'debian:13', user: 'debian', arch: 'x86-64' }
 
 test('the defaults are found after a rename, by id, from another site and after a pull', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 2 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([2, 1])
   const type = (host: string, method: string, params: object): void => {
     mesh.value(host, method, params)
     mesh.run(10_000)

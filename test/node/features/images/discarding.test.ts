@@ -4,7 +4,7 @@ import { Mesh } from '../../mesh.ts'
 
 /** Returns a peer with an image that has no name any more. */
 function withUnnamedImage() {
-  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  const mesh = new Mesh([1])
   const { ports, retention } = mesh.context('aa-1')
   const [image = ''] = ports.manifests.list()
   mesh.value('aa-1', 'image.remove', { name: 'base' })

@@ -129,7 +129,7 @@ test('a cause reaches another site beside its sentence', (t) => {
 })
 
 test('the reports of VMs that are as wanted carry no cause', (t) => {
-  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new PairMesh([3], 3)
   const id = mesh.running('web', 'aa-1')
   mesh.value('aa-1', 'vm.set', { name: 'web', changes: { protect: { rpo: 0 } }, dryRun: false })
   mesh.untilCopy('aa-1', id, 'in-sync')

@@ -3,10 +3,7 @@ import test from 'ava'
 import { TypedMesh } from '../../typed-mesh.ts'
 
 test('a VM without a copy is a note at every site, which a replica or its owner ends', async (t) => {
-  const mesh = new TypedMesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new TypedMesh([1, 1])
   for (const name of ['db', 'web']) mesh.running(name, 'aa-1')
   await mesh.type('vm protect web --every 1h')
   const noted = async (): Promise<string | undefined> => {

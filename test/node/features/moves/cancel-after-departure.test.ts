@@ -6,13 +6,7 @@ import test from 'ava'
 import { Mesh } from '../../mesh.ts'
 
 test('a cancel that finds no VM in the log does not bring the guest back', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 4 },
-      { name: 'bb', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([4, 1], 3)
   mesh.run(60_000)
   const id = mesh.running('web', 'aa-4')
   mesh.slowDisks('aa-3', 1_000)

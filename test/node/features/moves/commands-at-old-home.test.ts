@@ -4,11 +4,7 @@ import { Mesh } from '../../mesh.ts'
 
 /** Taken at aa-2, while site bb is cut off and cancels the move. */
 function takenUnheard(): { mesh: Mesh; id: string } {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 2 },
-    { name: 'bb', peers: 1 },
-    { name: 'cc', peers: 1 },
-  ])
+  const mesh = new Mesh([2, 1, 1])
   const id = mesh.running('web', 'bb-1')
   mesh.slowDisks('aa-2', 2_000)
   const job = mesh.move('bb-1', 'web', 'aa-2')

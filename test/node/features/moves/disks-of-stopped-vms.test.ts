@@ -18,13 +18,7 @@ test('a VM that was never started can be moved, and starts there', (t) => {
 })
 
 test('a stopped VM is not moved with the disks that a backup of its host brought back', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([3, 1], 3)
   mesh.run(30_000)
   const id = mesh.running('web', 'aa-3')
   const host = mesh.host('aa-3')
@@ -57,13 +51,7 @@ test('a stopped VM is not moved with the disks that a backup of its host brought
 })
 
 test('a host that was replaced moves no VM on the word of an old grant', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([3, 1], 3)
   mesh.run(30_000)
   const id = mesh.running('web', 'aa-3')
   const host = mesh.host('aa-3')

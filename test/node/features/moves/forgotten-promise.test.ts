@@ -13,14 +13,7 @@ const DESTINATION = 'bb-1'
 for (const mode of ['cold', 'live'] as const)
   for (const loss of ['damaged', 'restored'] as const)
     test(`a ${mode} move whose source has a ${loss} store after its offer: the VM runs once`, (t) => {
-      const mesh = new Mesh(
-        [
-          { name: 'aa', peers: 3 },
-          { name: 'bb', peers: 1 },
-          { name: 'cc', peers: 1 },
-        ],
-        3,
-      )
+      const mesh = new Mesh([3, 1, 1], 3)
       const { hosts, network } = mesh.cluster
       const cutOff = (name: string): void => {
         for (const { terms } of hosts)

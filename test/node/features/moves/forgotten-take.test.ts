@@ -7,7 +7,7 @@ import { GuestCounters } from '../../../../simulator/checkers/guest-counters.ts'
 import { Mesh } from '../../mesh.ts'
 
 test('a replaced host does not take again what it may have taken before', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 5 }], 3)
+  const mesh = new Mesh([5], 3)
   const id = mesh.running('web', 'aa-4')
   const { network } = mesh.cluster
   const source = mesh.host('aa-4')

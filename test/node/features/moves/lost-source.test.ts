@@ -8,10 +8,7 @@ const FORCED = { name: 'aa/db', force: true }
 
 /** The destination needs `disksMs` to make the disks, and the source loses its power once `isDue`. */
 function interrupted(disksMs: number, isDue: (mesh: PointMesh, id: string) => boolean) {
-  const mesh = new PointMesh([
-    { name: 'aa', peers: 3 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new PointMesh([3, 1])
   const spec = { ...specNamed('db'), protect: { replicas: ['aa-2'], rpo: '15s' } }
   const { id } = must(mesh.typed<{ id: string }>('aa-1', 'vm.create', { spec, host: 'aa-3', start: true }))
   mesh.run(60_000)
@@ -43,8 +40,7 @@ for (const to of ['aa-2', 'bb-1'])
       const mesh = new PointMesh(
         ['aa', 'bb', 'cc', 'dd'].map((name) => ({ name, peers: to === 'aa-2' && name === 'aa' ? 3 : 1 })),
       )
-      for (const host of mesh.cluster.hosts)
-        host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
+      mesh.equip()
       mesh.run(15_000)
       const nics = [{ kind: 'user', forwards: ['8081:80'] }]
       const spec = { ...specNamed('db'), nics, protect: { replicas: [to], rpo: '15s' } }

@@ -12,14 +12,7 @@ for (const [recovered, isIntended] of [
   ['knows nothing of the move', false],
 ] as const)
   test(`a VM returns whose take is lost before its destination has it: the recovered log ${recovered}`, (t) => {
-    const mesh = new Mesh(
-      [
-        { name: 'aa', peers: 3 },
-        { name: 'bb', peers: 1 },
-        { name: 'cc', peers: 1 },
-      ],
-      3,
-    )
+    const mesh = new Mesh([3, 1, 1], 3)
     const id = mesh.running('web', 'aa-2')
     const { network } = mesh.cluster
     const peer = (name: string): string => mesh.host(name).terms.id

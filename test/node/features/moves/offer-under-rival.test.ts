@@ -8,14 +8,7 @@ import { Mesh } from '../../mesh.ts'
 const GROUP = 'site/aa'
 
 test('a move promised under a rival is not cancelled while its destination has not said', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 4 },
-      { name: 'bb', peers: 1 },
-      { name: 'cc', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([4, 1, 1], 3)
   mesh.run(90_000)
   const id = mesh.running('web', 'aa-4')
   const { network } = mesh.cluster

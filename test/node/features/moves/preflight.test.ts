@@ -191,10 +191,7 @@ test('a move warns when a guest on a bridge would keep an address of another sub
 })
 
 test('of the hosts of a site, a move takes one that accepts the VM and its running guest', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 3 },
-  ])
+  const mesh = new Mesh([1, 3])
   mesh.running('web', 'aa-1')
   const chosen = (mode: string): string =>
     mesh.value<{ host: string }>('aa-1', 'vm.forecast', { name: 'web', to: 'bb', mode }).host

@@ -3,13 +3,7 @@ import test from 'ava'
 import { Mesh } from '../../mesh.ts'
 
 test('inside a site: a take of an offer that was withdrawn in a lost generation is refused', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 5 },
-      { name: 'bb', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([5, 1], 3)
   mesh.run(60_000)
   const id = mesh.running('web', mesh.host('aa-1').terms.name)
   mesh.slowDisks('aa-4', 5_000)

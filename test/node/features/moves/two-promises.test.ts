@@ -6,13 +6,7 @@ import test from 'ava'
 import { Mesh } from '../../mesh.ts'
 
 test('a promise that stands for one move is not replaced by that for another', (t) => {
-  const mesh = new Mesh(
-    [
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 1 },
-    ],
-    3,
-  )
+  const mesh = new Mesh([3, 1], 3)
   const id = mesh.running('web', 'aa-2')
   const { network } = mesh.cluster
   const third = mesh.host('aa-3')

@@ -1,13 +1,10 @@
 /** Replication that turns round, `site evacuate` and `site return`, by the command line against simulated peers. */
-import assert from 'node:assert/strict'
 import test from 'ava'
 import type { ProblemView, SiteView } from '../../../../node/rpc/views.ts'
 import { siteNamed } from '../../../../node/state/mesh.ts'
 import { returningVms } from '../../../../node/state/returning-vms.ts'
 import type { VmSpec } from '../../../../node/vm/spec/spec.ts'
 import type { Protection } from '../../../../node/vm/spec/spec-protection.ts'
-import { specNamed } from '../../../../simulator/operators.ts'
-import { Terminals } from '../../../../simulator/terminals.ts'
 import { ABILITIES } from '../../../pairs/simulated.ts'
 import { long } from '../../../tier.ts'
 import { PointMesh } from '../points/support.ts'
@@ -15,26 +12,18 @@ import { PointMesh } from '../points/support.ts'
 const to = (...replicas: string[]) => ({ protect: { replicas, rpo: '15s' } })
 
 class Sites extends PointMesh {
-  readonly #terminals = new Terminals(this.world)
-
   constructor(peers: readonly number[] = [1, 1, 1]) {
-    super(peers.map((count, at) => ({ name: ['aa', 'bb', 'cc', 'dd'][at] ?? '', peers: count })))
+    super(peers)
   }
 
-  async type(line: string, at = 'bb-1', code = 0, stdin = ''): Promise<string> {
-    const typing = this.#terminals.type(this.host(at), line.split(' '), stdin)
-    const ran = await this.#terminals.drive(typing, this.world.nowMs + 600_000, () => {})
-    assert.equal(ran.code, code, `${line}\n${ran.err}${ran.out}`)
-    return ran.err + ran.out
+  override type(line: string, at = 'bb-1', code = 0, stdin = ''): Promise<string> {
+    return super.type(line, at, code, stdin)
   }
 
   add(name: string, more: object = to('bb'), host = 'aa-1'): string {
     if (this.context(host).agreement.site.state.images['base'] === undefined)
       this.ended(host, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' })
-    const spec = { ...specNamed(name), ...more }
-    const { id } = this.value<{ id: string }>(host, 'vm.create', { spec, host, start: true, dryRun: false })
-    this.until(`${name} runs`, () => this.whereRuns(id).length > 0)
-    return id
+    return this.launch(name, more, host, host)
   }
 
   shown(id: string): { spec: VmSpec; protect: Protection } {
@@ -75,7 +64,7 @@ class Sites extends PointMesh {
   }
 
   late(): ProblemView | undefined {
-    return this.value<ProblemView[]>('bb-1', 'problems', {}).find(({ kind }) => kind === 'late-replica')
+    return this.problems('bb-1').find(({ kind }) => kind === 'late-replica')
   }
 
   returning(site: string): string[] {
@@ -342,7 +331,7 @@ long(
 
 long("`apply` changes nothing while a VM is away, and a fleet's VM rejoins its fleet", async (t) => {
   const mesh = new Sites()
-  for (const host of mesh.cluster.hosts) host.abilities = ABILITIES
+  mesh.equip(ABILITIES)
   mesh.run(20_000)
   const vm = { disks: [{ image: 'base' }], ...to('bb') }
   const fleet = JSON.stringify({ fleet: 'till', sites: ['aa'], vm, update: { bake: '1s' } })

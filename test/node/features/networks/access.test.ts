@@ -194,10 +194,7 @@ test('`status` names the entry host that still works, until the lost one is remo
 })
 
 test('an entry host stays awake, is named while it is down, and loses its ways with its removal', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 5 },
-  ])
+  const mesh = new Mesh([1, 5])
   const host = mesh.host('bb-5')
   const shop = { name: 'shop', dryRun: false }
   mesh.value('aa-1', 'network.create', { ...shop, subnet: '10.77.0.0/16', default: 'allow' })

@@ -17,7 +17,7 @@ class Shop extends PairMesh {
 
   /** Blocks of four. */
   constructor(subnet = '10.77.0.0/25', peers = [2, 1]) {
-    super(peers.map((count, at) => ({ name: ['aa', 'bb', 'cc'][at] ?? '', peers: count })))
+    super(peers)
     must(this.typed('bb-1', 'image.import', { name: 'base', path: 'base.raw', format: 'raw' }))
     must(this.typed('bb-1', 'network.create', { name: 'shop', subnet }))
     this.run(1_000)

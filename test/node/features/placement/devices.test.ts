@@ -22,10 +22,7 @@ const till = (name: string, host?: string, more = {}) => ({
 })
 
 function shops(peers: number, ...withPrinter: string[]) {
-  const mesh = new Mesh([
-    { name: 'aa', peers },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([peers, 1])
   for (const name of withPrinter) {
     mesh.host(name).devices['printer'] = PRINTER
     mesh.host(name).abilities = ABLE
@@ -33,8 +30,7 @@ function shops(peers: number, ...withPrinter: string[]) {
   mesh.run(4_000)
   return {
     mesh,
-    refusal: (method: Method, params: object): string =>
-      why(mesh.answer('aa-1', method, OPERATIONS[method].params.parse(params) as object)),
+    refusal: (method: Method, params: object): string => why(mesh.typed('aa-1', method, params)),
     holders: () =>
       mesh.value<Answer<'device.list'>>('bb-1', 'device.list', {}).devices.map(({ holder }) => holder),
     does: (method: Method, params: object): void => {
@@ -109,7 +105,7 @@ long('copies, restores, a printer that is off, and a silent site', (t) => {
   mesh.run(15_000)
   t.like(mesh.value('aa-2', 'vm.show', { name: 'till' }), { vm: { deviceFault: { why: UNPLUGGED } } })
   mesh.run(30_000)
-  t.like(mesh.value('bb-1', 'problems', {}), [{ kind: 'missing-device' }])
+  t.like(mesh.problems('bb-1'), [{ kind: 'missing-device' }])
   does('vm.set', { name: 'till', changes: { cpus: 2 } })
   does('vm.set', { name: 'till', changes: { devices: null } })
   does('vm.restore', { name: 'till', point: 'with' })

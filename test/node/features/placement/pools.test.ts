@@ -10,8 +10,7 @@ const GIB = 1024
 
 function withPool(): Mesh {
   const mesh = new Mesh()
-  for (const host of mesh.cluster.hosts)
-    host.abilities = { machines: [1], uefi: false, v2: false, bridges: [], vlans: [] }
+  mesh.equip({ machines: [1], uefi: false, v2: false, bridges: [], vlans: [] })
   mesh.host('aa-2').disks.shelf.pool = 'bulk'
   mesh.run(20_000)
   return mesh

@@ -4,7 +4,7 @@ import type { PruneItem } from '../../../../node/rpc/views.ts'
 import { PointMesh } from './support.ts'
 
 function setUp() {
-  const mesh = new PointMesh([{ name: 'aa', peers: 2 }])
+  const mesh = new PointMesh([2])
   const id = mesh.running('web', 'aa-1')
   const causes = (): string[] =>
     mesh

@@ -19,10 +19,7 @@ class DeltaMesh extends PointMesh {
 
   /** `web` runs at aa-1, and bb-1 gets a replica every 5 s. Each of them after the first is a delta. */
   constructor(keep = '1h', hosts = 1) {
-    super([
-      { name: 'aa', peers: hosts },
-      { name: 'bb', peers: 1 },
-    ])
+    super([hosts, 1])
     this.host('aa-1').disks.shelf.imageEvery = Infinity
     this.id = this.running('web', 'aa-1')
     must(

@@ -11,7 +11,7 @@ const MIB = 1024 ** 2
 
 test('changes of disks wait through a reboot of the peer, a snapshot and moves, and each disk keeps its data', (t) => {
   const mesh = new PointMesh()
-  for (const host of mesh.cluster.hosts) host.abilities = ABILITIES
+  mesh.equip(ABILITIES)
   mesh.run(12_000)
   const spec = { name: 'web', disks: [{ image: 'base' }, { sizeMiB: 1 }, { sizeMiB: 2 }] }
   const created = mesh.typed<{ id: string }>('aa-1', 'vm.create', { spec, host: 'aa-2' })

@@ -51,7 +51,7 @@ test('rules and times are read as people write them', (t) => {
 })
 
 test("a VM has its site's rule until it has its own, and goes back to a time", (t) => {
-  const mesh = new PointMesh([{ name: 'aa', peers: 2 }])
+  const mesh = new PointMesh([2])
   const id = mesh.running('web', 'aa-2')
   t.like(mesh.typed('aa-2', 'site.protect', { changes: { every: '1s' } }), { failure: { code: 'USAGE' } })
   mesh.value('aa-2', 'site.protect', { changes: { every: '5s', keep: '40s' } })

@@ -5,7 +5,6 @@ import type { ProblemView } from '../../../../node/rpc/views.ts'
 import { BASELINE_LEVEL, SAFE_DEFAULTS } from '../../../../protocols/features.ts'
 import { TypedMesh } from '../../typed-mesh.ts'
 import { ABILITIES } from '../../../pairs/simulated.ts'
-import { specNamed } from '../../../../simulator/operators.ts'
 
 const NIGHTLY = { to: '/nas', via: 'aa/aa-1', every: '1d' }
 
@@ -22,8 +21,7 @@ class Sites extends TypedMesh {
     this.#at = at
     if (at !== 'aa-1') this.value(at, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' })
     this.run(2_000)
-    this.db = this.value<{ id: string }>(at, 'vm.create', { spec: specNamed('db'), host: at, start: true }).id
-    this.until('db runs', () => this.whereRuns(this.db).length > 0)
+    this.db = this.launch('db', {}, at, at)
   }
 
   shown(name = this.db): Answer<'vm.show'> {
@@ -31,7 +29,7 @@ class Sites extends TypedMesh {
   }
 
   missed(): ProblemView | undefined {
-    return this.value<ProblemView[]>(this.#at, 'problems', {}).find(({ kind }) => kind === 'missed-site-rule')
+    return this.problems(this.#at).find(({ kind }) => kind === 'missed-site-rule')
   }
 
   hasReplica(host = 'bb-1'): boolean {
@@ -119,7 +117,7 @@ test("a rule without `inherit` misses the site's, and status names its VM until 
 
 test('a file says whether its rule inherits, and diff is quiet once it is applied', async (t) => {
   const mesh = new Sites()
-  for (const host of mesh.cluster.hosts) host.abilities = ABILITIES
+  mesh.equip(ABILITIES)
   await mesh.type('site protect --every 1h --replica bb --rpo 30s')
   mesh.run(15_000)
   for (const [protect, rule] of [

@@ -8,11 +8,7 @@ class Sites extends TypedMesh {
   readonly id: string
 
   constructor() {
-    super([
-      { name: 'aa', peers: 3 },
-      { name: 'bb', peers: 1 },
-      { name: 'cc', peers: 1 },
-    ])
+    super([3, 1, 1])
     this.id = this.running('web', 'aa-1')
   }
 

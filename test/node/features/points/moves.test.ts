@@ -54,7 +54,7 @@ test('snapshots follow a VM with their tree, and its kept copies become points t
 })
 
 test('a full store pauses the points of a VM, and not its guest', (t) => {
-  const mesh = new PointMesh([{ name: 'aa', peers: 1 }])
+  const mesh = new PointMesh([1])
   const id = mesh.running('web', 'aa-1')
   mesh.value('aa-1', 'site.protect', { changes: { every: '5s' } })
   mesh.run(7_000)

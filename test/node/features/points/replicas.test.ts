@@ -3,7 +3,7 @@ import test from 'ava'
 import { conditionsOf } from '../../../../node/observation/alerts/conditions.ts'
 import { expired, extendedKeepMs } from '../../../../node/features/points/host/expiry.ts'
 import type { Holding } from '../../../../node/features/points/host/holdings.ts'
-import type { ProblemView, VmView } from '../../../../node/rpc/views.ts'
+import type { VmView } from '../../../../node/rpc/views.ts'
 import { captureMsOf, historyMsOf, lifetimeMs } from '../../../../node/vm/protection/protection.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import { type Point, withoutDeltas } from '../../../../protocols/points.ts'
@@ -22,8 +22,7 @@ const protect = (mesh: PointMesh, rule: object): Outcome<unknown> =>
 const shown = (mesh: PointMesh, at = 'aa-1'): VmView => mesh.value<VmView[]>(at, 'vm.list', {})[0] as VmView
 const ageMs = (mesh: PointMesh): number =>
   mesh.context('aa-1').ports.clock.wallMs() - Date.parse(shown(mesh).safeAt ?? '')
-const problems = (mesh: PointMesh): string[] =>
-  mesh.value<ProblemView[]>('aa-1', 'problems', {}).map(({ kind }) => kind)
+const problems = (mesh: PointMesh): string[] => mesh.problems('aa-1').map(({ kind }) => kind)
 const held = (mesh: PointMesh, id: string, at = 'bb-1'): readonly Holding[] =>
   mesh.context(at).points.holdings.of(id)
 
@@ -194,10 +193,7 @@ long('a VM that is off is not late, also after a cut, a reboot and its start', (
 long(
   'another peer of the site takes over from a holder that is gone, and a move to it sends the rest',
   (t) => {
-    const mesh = new PointMesh([
-      { name: 'aa', peers: 1 },
-      { name: 'bb', peers: 3 },
-    ])
+    const mesh = new PointMesh([1, 3])
     const id = mesh.running('web', 'aa-1')
     protect(mesh, { replicas: ['bb'], rpo: '30s' })
     mesh.run(30_000)

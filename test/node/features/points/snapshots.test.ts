@@ -44,7 +44,7 @@ test('a VM goes back to a snapshot, and forward again to the state that this has
 })
 
 test('a restore whose VM is deleted after the commit does not say that nothing has changed', (t) => {
-  const mesh = new PointMesh([{ name: 'aa', peers: 1 }])
+  const mesh = new PointMesh([1])
   const id = mesh.running('web', 'aa-1')
   mesh.done('aa-1', 'vm.snapshot', { name: 'web', snapshot: 'one' })
   const epoch = mesh.vm('aa-1', id)?.epoch
@@ -58,7 +58,7 @@ test('a restore whose VM is deleted after the commit does not say that nothing h
 })
 
 test('a restore that was committed is carried out once, whenever its host loses power', (t) => {
-  const mesh = new PointMesh([{ name: 'aa', peers: 1 }])
+  const mesh = new PointMesh([1])
   const id = mesh.running('web', 'aa-1')
   mesh.done('aa-1', 'vm.snapshot', { name: 'web', snapshot: 'one' })
   const saved = mesh.count(id)
@@ -154,7 +154,7 @@ test('a snapshot says that it waits for a restart that hangs, and `status` names
   mesh.run(1_000)
   const { job } = mesh.value<{ job: string }>('aa-1', 'vm.snapshot', { name: 'web' })
   mesh.phaseIs('aa-1', job, 'waiting while the VM is stopping')
-  t.like(mesh.value('aa-1', 'problems', {}), [{ next: ['godwit', 'vm', 'restart', 'aa/web', '--kill'] }])
+  t.like(mesh.problems('aa-1'), [{ next: ['godwit', 'vm', 'restart', 'aa/web', '--kill'] }])
   mesh.value('aa-1', 'vm.restart', { name: 'web', kill: true })
   mesh.until('it is made', () => mesh.job('aa-1', job)?.state === 'done')
 })

@@ -1,19 +1,13 @@
 /** What tests of recovery points do to a simulated mesh. */
 import assert from 'node:assert/strict'
-import { type Method, OPERATIONS } from '../../../../node/rpc/operations.ts'
+import type { Method } from '../../../../node/rpc/operations.ts'
 import type { PointView } from '../../../../node/rpc/operations/points.ts'
 import type { JobView } from '../../../../node/rpc/views.ts'
-import type { Outcome } from '../../../../protocols/outcome.ts'
-import { Mesh } from '../../mesh.ts'
+import { TypedMesh } from '../../typed-mesh.ts'
 
 type Result = Record<'before' | 'id' | 'point', string> & JobView['result']
 
-export class PointMesh extends Mesh {
-  /** With the defaults that the control socket fills in. */
-  typed<T>(at: string, method: Method, params: object): Outcome<T> {
-    return this.answer<T>(at, method, OPERATIONS[method].params.parse(params) as object)
-  }
-
+export class PointMesh extends TypedMesh {
   /** Starts a job, and waits for its end. */
   ended(at: string, method: Method, params: object): JobView {
     const started = this.typed<{ job: string }>(at, method, params)

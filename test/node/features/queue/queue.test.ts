@@ -20,10 +20,7 @@ import { Mesh } from '../../mesh.ts'
 
 class Shop extends Mesh {
   constructor(peers: number, vms: readonly string[]) {
-    super([
-      { name: 'aa', peers },
-      { name: 'bb', peers },
-    ])
+    super([peers, peers])
     for (const name of vms)
       this.value('aa-1', 'vm.create', { spec: specNamed(name), site: 'bb', start: true })
     this.run(15_000)

@@ -70,7 +70,7 @@ test('who removes the only voter of a group by force is told which group that is
 })
 
 test('who removes one of the last two reachable voters by force is told that the other is no majority', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new Mesh([3], 3)
   const leaderless = (name: string): string[] =>
     mesh.value<{ leaderless: string[] }>('aa-1', 'peer.remove', { name, force: true, dryRun: true })
       .leaderless
@@ -103,10 +103,7 @@ test('a guest whose move is being cancelled, cut off, is stopped by its own host
 
 // Peers of the site that do not see the VM's host take a stop too, and know of no move before its mark.
 test('a stop acknowledged elsewhere before the mark is carried out: the move is refused as stale', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 3 },
-  ])
+  const mesh = new Mesh([1, 3])
   const { network } = mesh.cluster
   const id = mesh.running('web', 'bb-2')
   network.cut(mesh.host('bb-3').terms.id, mesh.host('bb-2').terms.id)

@@ -4,11 +4,7 @@ import type { VmView } from '../../../../node/rpc/views.ts'
 import { Mesh } from '../../mesh.ts'
 
 test('a VM is in every list while it moves to another site, and gone from all when it is deleted there', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 1 },
-    { name: 'cc', peers: 1 },
-  ])
+  const mesh = new Mesh([1, 1, 1])
   const id = mesh.running('web', 'aa-1')
   const peers = ['aa-1', 'bb-1', 'cc-1']
   const rows = (at: string): VmView[] =>

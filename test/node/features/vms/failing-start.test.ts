@@ -9,7 +9,7 @@ import { Mesh } from '../../mesh.ts'
 const DELAYS_MS = [0, 5, 10, 20, 40, 80, 150, 300, 340, 400, 900, 1_400, 1_600, 2_200]
 
 function failingVm(host: string, startMs: number) {
-  const mesh = new Mesh([{ name: 'aa', peers: 3 }])
+  const mesh = new Mesh([3])
   const id = mesh.running('web', host)
   const { hypervisor } = mesh.host(host)
   const start = hypervisor.start.bind(hypervisor)

@@ -6,7 +6,7 @@ import { Mesh } from '../../mesh.ts'
 type Deleted = { readonly name: string; readonly waitsFor: string }
 
 test('vm delete --force frees the name of a VM whose host is lost; the host ends its guest when it is back', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 3 }])
+  const mesh = new Mesh([3])
   const id = mesh.running('web', 'aa-3')
   mesh.host('aa-3').cutPower()
   const web = (): VmView | undefined =>

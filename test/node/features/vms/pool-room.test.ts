@@ -5,7 +5,7 @@ import { failed } from '../../../../protocols/outcome.ts'
 import { Mesh } from '../../mesh.ts'
 
 function restartWith(failure: Failure, more = {}) {
-  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  const mesh = new Mesh([1])
   mesh.running('web', 'aa-1')
   const checkPoolChange = (...args: unknown[]) => (args.at(-1) as (outcome: unknown) => void)(failed(failure))
   Object.assign(mesh.context('aa-1').ports.drivers.disks, { checkPoolChange, ...more })

@@ -7,10 +7,7 @@ import { specOf } from '../../../../node/vm/spec/stored-spec.ts'
 import { Mesh } from '../../mesh.ts'
 
 test('a change is read back at once, and the VMs of a lost host do not count as running', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 3 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([3, 1])
   const id = mesh.running('web', 'aa-3')
   mesh.run(15_000)
   for (const [index, at] of ['aa-1', 'aa-2', 'aa-3'].entries()) {

@@ -1,6 +1,6 @@
 /** Lists show a VM as it runs, and where it came from, at every peer. */
 import test from 'ava'
-import type { ImageView, ProblemView, StatusView, VmView } from '../../../../node/rpc/views.ts'
+import type { ImageView, StatusView, VmView } from '../../../../node/rpc/views.ts'
 import { VMS } from '../../../../node/cli/columns/vms.ts'
 import { ok } from '../../../../protocols/outcome.ts'
 import { Mesh } from '../../mesh.ts'
@@ -8,10 +8,7 @@ import { Mesh } from '../../mesh.ts'
 const PEERS = ['aa-1', 'aa-2', 'bb-1']
 
 test('a pending size, a QEMU of root, and the image of a VM that has moved', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 2 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([2, 1])
   const id = mesh.running('web', 'aa-1')
   const { hypervisor } = mesh.host('aa-2')
   const start = hypervisor.start.bind(hypervisor)
@@ -33,7 +30,7 @@ test('a pending size, a QEMU of root, and the image of a VM that has moved', (t)
   for (const at of PEERS) {
     t.like(shown(at), { memoryMiB: 512, runsWith: { cpus: 1, memoryMiB: 256 }, asRoot: true }, at)
     t.deepEqual(size(shown(at)), [1, 256 * 2 ** 20])
-    t.like(mesh.value<ProblemView[]>(at, 'problems', {}), [{ kind: 'root-qemu', on: 'aa-2' }])
+    t.like(mesh.problems(at), [{ kind: 'root-qemu', on: 'aa-2' }])
   }
   t.deepEqual(mesh.value<StatusView>('aa-2', 'status', {}).rootGuests, [{ name: 'web', why: 'no Perl' }])
 
@@ -41,12 +38,12 @@ test('a pending size, a QEMU of root, and the image of a VM that has moved', (t)
   mesh.run(5_000)
   for (const at of PEERS) {
     t.deepEqual(size(shown(at)), [2, 512 * 2 ** 20])
-    t.deepEqual(mesh.value(at, 'problems', {}), [])
+    t.deepEqual(mesh.problems(at), [])
   }
 })
 
 test('a dry run refuses a name that is taken', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  const mesh = new Mesh([1])
   mesh.running('web', 'aa-1')
   const { spec } = mesh.value<{ spec: object }>('aa-1', 'vm.show', { name: 'web' })
   const order = { spec, dryRun: true }

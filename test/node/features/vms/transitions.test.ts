@@ -126,7 +126,7 @@ long(
 )
 
 test('a restore and a vm set at the same time both count', (t) => {
-  const mesh = new PointMesh([{ name: 'aa', peers: 3 }])
+  const mesh = new PointMesh([3])
   const id = mesh.running('db', 'aa-2')
   const { point } = mesh.done('aa-2', 'vm.snapshot', { name: 'db' })
   for (let ms = 0; ms < 12; ms++) {

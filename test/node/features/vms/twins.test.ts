@@ -9,9 +9,8 @@ class Sites extends PointMesh {
   readonly id: string
 
   constructor() {
-    super(['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })))
-    for (const host of this.cluster.hosts)
-      host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
+    super([1, 1, 1])
+    this.equip()
     const spec = { ...specNamed('db'), protect: { replicas: ['bb'], rpo: '15s' } }
     this.id = must(this.typed<{ id: string }>('aa-1', 'vm.create', { spec, host: 'aa-1', start: true })).id
     this.run(30_000)

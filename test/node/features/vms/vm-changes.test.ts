@@ -44,7 +44,7 @@ test('a changed spec is committed, and the answer says which parts the guest get
 
 test('a guest is reached at the forwards that it runs with, until its next start', (t) => {
   const mesh = new Mesh()
-  for (const host of mesh.cluster.hosts) host.abilities = ABILITIES
+  mesh.equip(ABILITIES)
   mesh.run(15_000)
   create(mesh, 'web', { nics: [{ kind: 'user', forwards: ['2222:22'] }] })
   mesh.run(3_000)
@@ -91,7 +91,7 @@ test('a rename is refused while a VM that depends on it moves, and no command in
 })
 
 test('a rename whose leader dies has changed all specs or none, and does not claim that nothing happened', (t) => {
-  const mesh = new Mesh([{ name: 'aa', peers: 3 }], 3)
+  const mesh = new Mesh([3], 3)
   create(mesh, 'db')
   for (const name of ['web', 'app']) create(mesh, name, { dependsOn: ['db'] })
   const leader = mesh.cluster.leader('site')?.terms.name ?? ''

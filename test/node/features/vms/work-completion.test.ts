@@ -5,7 +5,7 @@ import { grant, type Grant } from '../../../../storage/records.ts'
 import { Mesh } from '../../mesh.ts'
 
 function site() {
-  const mesh = new Mesh([{ name: 'aa', peers: 3 }])
+  const mesh = new Mesh([3])
   const id = mesh.running('web', 'aa-2')
   const host = mesh.host('aa-2')
   const ended = (method: string, params: object) => {

@@ -25,10 +25,12 @@ class BudgetMesh extends PointMesh {
 
   spend(): void {
     this.budget(1)
-    this.until('all know', () => ['aa-1', 'bb-1'].every((at) => this.problems(at).includes('spent-budget')))
+    this.until('all know', () =>
+      ['aa-1', 'bb-1'].every((at) => this.problemKinds(at).includes('spent-budget')),
+    )
   }
 
-  problems(at: string): string[] {
+  problemKinds(at: string): string[] {
     this.run(500)
     return this.value<StatusView>(at, 'status', {}).problems.map(({ kind }) => kind)
   }
@@ -98,7 +100,7 @@ test('a pull waits until an operator insists, and nothing inside the site waits'
   mesh.value('bb-1', 'site.overdraw', { name: 'bb', forMs: 10_000 })
   t.is(mesh.ends('bb-1', job), 'done')
   t.is(mesh.job('bb-1', job)?.waitsForBudget, undefined)
-  t.true(mesh.problems('aa-1').includes('low-budget'))
+  t.true(mesh.problemKinds('aa-1').includes('low-budget'))
   mesh.spend()
   t.is(mesh.ends('bb-2', mesh.pull('bb-2')), 'done')
 })
@@ -148,7 +150,7 @@ long('replicas wait, say why, and go on with the next month of the provider', (t
   // The simulated time begins on 15 January, at 08:00.
   mesh.budget(1e9, 16)
   mesh.context('bb-1').traffic.addOutside('images', 1e9)
-  mesh.until('it is spent', () => mesh.problems('aa-1').includes('spent-budget'))
+  mesh.until('it is spent', () => mesh.problemKinds('aa-1').includes('spent-budget'))
   t.like(mesh.value('bb-1', 'status', {}), { budget: { renewsAt: '2027-01-16T00:00:00.000Z' } })
   mesh.value('bb-1', 'site.protect', { changes: { replicas: ['aa'], rpo: '1m' } })
   const marks = () => mesh.context('bb-1').points.marksOf(id)

@@ -8,7 +8,7 @@ import { Mesh } from '../../../mesh.ts'
 
 /** aa-1 is open and uses no network; bb-1 and cc-1 have guests behind NAT. */
 function open(nat: SimTunnelDevices['nat']) {
-  const mesh = new Mesh(['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })))
+  const mesh = new Mesh([1, 1, 1])
   const relay = mesh.host('aa-1')
   const here = mesh.host('bb-1')
   const there = mesh.host('cc-1')

@@ -1,7 +1,7 @@
 /** The health of a VM in a simulated mesh. */
 import test from 'ava'
 import { refusesEntry } from '../../../../../node/toolkit/closed-guests.ts'
-import type { ProblemView, VmView } from '../../../../../node/rpc/views.ts'
+import type { VmView } from '../../../../../node/rpc/views.ts'
 import { long } from '../../../../tier.ts'
 import { Mesh } from '../../../mesh.ts'
 
@@ -26,7 +26,7 @@ test('a VM is restarted up to its limit, which outlives the peer and ends with v
   until('given-up')
   const second = pid()
   t.not(second, first)
-  const problems = mesh.value<ProblemView[]>('aa-1', 'problems', {})
+  const problems = mesh.problems('aa-1')
   t.like(problems, [{ kind: 'given-up-vm', next: ['godwit', 'vm', 'restart', 'aa/web', '--kill'] }])
   t.deepEqual(health(), { state: 'given-up', why: 'command 1: exit status 1', restarts: 1 })
   mesh.run(1_000)
@@ -78,10 +78,7 @@ long('a VM is restarted neither while it is paused nor while it moves', (t) => {
 })
 
 long('a closed host takes no checks from another site', (t) => {
-  const mesh = new Mesh([
-    { name: 'aa', peers: 1 },
-    { name: 'bb', peers: 1 },
-  ])
+  const mesh = new Mesh([1, 1])
   const open = mesh.context('aa-1')
   const closed = { ...open, config: { ...open.config, guestAccess: 'site' } } as const
   const refusal = (from: string, health: object | null): string | undefined =>
