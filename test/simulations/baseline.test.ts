@@ -15,6 +15,7 @@ import { decodeToken } from '../../protocols/join/token.ts'
 import { specNamed } from '../../simulator/operators.ts'
 import { TypedMesh } from '../node/typed-mesh.ts'
 import { HostFleet, idOf, upgradesOf } from './host-fleet.ts'
+import { codeOf } from '../refusals.ts'
 
 const OLD_LEVEL = 39
 /** Long enough for an election, and for the silence that the baseline waits for. */
@@ -60,8 +61,6 @@ class OldMesh extends TypedMesh {
     return this.context(name).agreement.site.capture().data
   }
 }
-
-const codeOf = (outcome: Outcome<unknown>): string => (outcome.ok ? 'ok' : outcome.failure.code)
 
 test('a new group begins at level 0, and takes its first commands only at the baseline', (t) => {
   const mesh = new TypedMesh([1])

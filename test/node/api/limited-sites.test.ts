@@ -17,8 +17,7 @@ import { publish } from '../features/fleets/publish.ts'
 import { Mesh } from '../mesh.ts'
 import { POINT, requestOf, ULID } from './samples.ts'
 import { proposeSite } from '../../../node/toolkit/logs.ts'
-
-const codeOf = (outcome: Outcome<unknown>): string => (outcome.ok ? 'ok' : outcome.failure.code)
+import { codeOf } from '../../refusals.ts'
 
 class Shops extends Mesh {
   constructor(...counts: number[]) {

@@ -9,6 +9,7 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { Mesh } from '../mesh.ts'
 import { EARLIER, sampleOf } from './samples.ts'
+import { codeOf, refusalOf } from '../../refusals.ts'
 
 const mesh = new Mesh()
 const web = mesh.running('web', 'aa-1')
@@ -39,7 +40,6 @@ for (const { terms } of mesh.cluster.hosts) {
 
 const CHECKS = ['true', 'tcp:22']
 const MOVE = { name: 'aa/web', to: 'bb-1', mode: 'auto' }
-const codeOf = (outcome: Outcome<unknown>): string => (outcome.ok ? 'ok' : outcome.failure.code)
 
 test.serial(
   'whatever its options, no operation of a viewer reaches a guest, a secret, a file or a server',
@@ -165,7 +165,7 @@ test.serial('another site does not get in through an open peer of the site, nor 
 test.serial('a move with checks to a closed host of another site is refused before it begins', (t) => {
   whileClosed('bb-1', () => {
     const refused = typed('aa-1', 'vm.move', { to: 'bb-1', checks: ['true'] })
-    t.regex(refused.ok ? '' : describeFailure(refused.failure), /keeps other sites out of its guests/)
+    t.regex(refusalOf(refused), /keeps other sites out of its guests/)
   })
 })
 

@@ -11,6 +11,7 @@ import type { SiteVm } from '../../../node/state/site.ts'
 import { decodeToken } from '../../../protocols/join/token.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { Mesh } from '../mesh.ts'
+import { codeOf } from '../../refusals.ts'
 
 const mesh = new Mesh()
 const ADMIN: Rights = { role: 'admin' }
@@ -35,7 +36,6 @@ function ask<M extends Method>(
   mesh.until(method, () => answers.length > 0)
   return answers[0] as Outcome<Answer<M>>
 }
-const codeOf = (outcome: Outcome<unknown>): string => (outcome.ok ? 'ok' : outcome.failure.code)
 const names = (outcome: Outcome<{ name: string }[]>): string[] => must(outcome).map(({ name }) => name)
 const spec = (name: string, more: object = {}): object => ({
   name,

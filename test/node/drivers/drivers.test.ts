@@ -1,11 +1,11 @@
 /** A second driver beside QEMU's twin, in a simulated mesh. It has guests and disks of its own, and runs the VMs named `box…`. */
 import test from 'ava'
 import { Drivers } from '../../../node/drivers/drivers.ts'
-import { describeFailure } from '../../../protocols/errors.ts'
 import { failed } from '../../../protocols/outcome.ts'
 import { SimDisks } from '../../../simulator/disks.ts'
 import { SimHypervisor } from '../../../simulator/hypervisor.ts'
 import { Mesh } from '../mesh.ts'
+import { refusalOf } from '../../refusals.ts'
 
 type Box = { guests: SimHypervisor; disks: SimDisks; isSilent: boolean }
 type Parts = 'none' | 'required' | 'with capture'
@@ -95,7 +95,7 @@ for (const [first, second, why] of [
   test(`a move from a driver with parts "${first}" to "${second}" is refused`, (t) => {
     const { here, id, mesh } = scene(first, second)
     const outcome = mesh.answer('aa-1', 'vm.move', { name: 'box', to: 'bb-1', mode: 'auto' })
-    t.regex(outcome.ok ? '' : describeFailure(outcome.failure), why)
+    t.regex(refusalOf(outcome), why)
     t.deepEqual(guestsOf(here), [id])
   })
 

@@ -4,19 +4,17 @@ import { snapshotting } from '../../../node/features/placement/site-snapshot.ts'
 import { WriteCheck } from '../../../node/observation/write-check.ts'
 import { finish } from '../../../node/placement/planner/work.ts'
 import type { VmView } from '../../../node/rpc/views.ts'
-import { describeFailure } from '../../../protocols/errors.ts'
 import { WRITE_HANG_MS, WRITE_PROBE_MS } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { SimHost } from '../../../simulator/host.ts'
 import { PairMesh } from '../features/failover/support.ts'
 import { Mesh } from '../mesh.ts'
+import { refusalOf } from '../../refusals.ts'
 
 /** The time in which a change reaches the other sites. */
 const NEWS_MS = 15_000
 
 const problemsAt = (mesh: Mesh, peer: string): string[] => mesh.problems(peer).map(({ title }) => title)
-
-const refusalOf = (outcome: Outcome<unknown>): string => (outcome.ok ? '' : describeFailure(outcome.failure))
 
 function hang({ node }: SimHost): () => void {
   const { host } = (node as NonNullable<typeof node>).context.ports

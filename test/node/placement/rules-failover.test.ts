@@ -1,8 +1,8 @@
 /** Rules when a host or a site is lost. */
-import { describeFailure } from '../../../protocols/errors.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { long } from '../../tier.ts'
 import { PairMesh } from '../features/failover/support.ts'
+import { refusalOf } from '../../refusals.ts'
 
 const ARMED = { failover: 'automatic', protect: { rpo: '0' } }
 const apart = [{ group: 'db' }]
@@ -63,7 +63,7 @@ long('a failover by hand keeps a group together, and breaks apart only if the ru
   for (const name of ['shop1', 'shop2'])
     t.like(mesh.done('aa-1', 'vm.failover', { name, force: true }), { on: 'aa-1' })
   const refused = mesh.typed('aa-1', 'vm.failover', { name: 'db3', force: true })
-  t.regex(refused.ok ? '' : describeFailure(refused.failure), /"apart db by host"/)
+  t.regex(refusalOf(refused), /"apart db by host"/)
   for (const n of [1, 2, 3]) allowFailover(mesh, `db${n}`)
   t.like(mesh.done('aa-1', 'vm.failover', { name: 'db3', force: true }), { on: 'aa-1' })
 })

@@ -6,10 +6,10 @@ import { DEFAULT_POLICY } from '../../../node/placement/planner/policy.ts'
 import { finish } from '../../../node/placement/planner/work.ts'
 import type { Answer } from '../../../node/rpc/operations.ts'
 import type { Rules } from '../../../node/vm/placement-rules.ts'
-import { describeFailure } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
+import { codeOf, refusalOf } from '../../refusals.ts'
 
 const mesh = new Mesh([3, 2])
 mesh.ask('bb-1', 'image.import', { name: 'base', path: 'base.raw', format: 'raw' })
@@ -28,9 +28,8 @@ function create(name: string, placement: Rules, host?: string, more: object = {}
   return made.host
 }
 const at = (...names: string[]): string => names.flatMap((name) => mesh.whereRuns(ids.get(name) ?? '')).join()
-const why = (outcome: Outcome<unknown>): string => (outcome.ok ? 'ok' : describeFailure(outcome.failure))
 const move = (name: string, to: string): string =>
-  why(mesh.answer('aa-2', 'vm.move', { name, to, mode: 'cold' }))
+  refusalOf(mesh.answer('aa-2', 'vm.move', { name, to, mode: 'cold' }))
 const set = (name: string, placement: object): Outcome<Answer<'vm.set'>> =>
   mesh.answer('aa-2', 'vm.set', { name, changes: { placement }, dryRun: false })
 const label = (name: string, labels: object, remove: string[] = []): Answer<'peer.label'> =>
@@ -63,7 +62,7 @@ test.afterEach.always(() => {
 
 test.serial('labels count at once, and a rule that they break is reported and planned away', (t) => {
   t.regex(
-    why(mesh.answer('aa-1', 'vm.create', order('web', { require: ['disk = ssd'] }))),
+    refusalOf(mesh.answer('aa-1', 'vm.create', order('web', { require: ['disk = ssd'] }))),
     /"disk = ssd": it has no label disk/,
   )
   label('aa-3', { disk: 'ssd' })
@@ -94,9 +93,9 @@ test.serial('preferences choose among the hosts, and refuse none', (t) => {
 test.serial('a new rule is accepted if a move could keep it; a round trip makes no VM move', (t) => {
   create('a', { together: [{ group: 'g' }], require: ['host != aa-3'] }, 'aa-1')
   create('b', {}, 'aa-1')
-  t.regex(why(set('b', { require: ['gpu'] })), /no host meets "gpu"/)
+  t.regex(refusalOf(set('b', { require: ['gpu'] })), /no host meets "gpu"/)
   t.regex(
-    why(set('b', { together: [{ group: 'g' }], require: ['host = aa-3'] })),
+    refusalOf(set('b', { together: [{ group: 'g' }], require: ['host = aa-3'] })),
     /"host = aa-3" of b and "host != aa-3" of a/,
   )
   for (const clause of ['host = aa-2', 'site = bb', 'rtt(bb) < 0ms'])
@@ -142,7 +141,7 @@ test.serial('a group moves as a whole, and only to a host that takes all of it',
   t.is(at('a', 'b'), 'aa-3,aa-3')
   t.is(moveAll(['a', 'b'], 'bb', true), '')
   t.regex(at('a', 'b'), /^(bb-\d),\1$/)
-  t.regex(why(mesh.answer('aa-1', 'vm.create', order('c', { together }))), /"together shop by site"/)
+  t.regex(refusalOf(mesh.answer('aa-1', 'vm.create', order('c', { together }))), /"together shop by site"/)
 })
 
 test.serial('a group that may leave its site does so as a whole', (t) => {
@@ -167,18 +166,18 @@ test.serial('a group by a label goes only to a place with a host for each member
 test.serial('rules by site hold across sites, and a site without the mesh adds no member', (t) => {
   const rules = { apart: [{ group: 'dns', by: 'site' }] }
   create('a', rules)
-  t.regex(why(mesh.answer('aa-2', 'vm.create', order('b', rules))), /"apart dns by site"/)
-  t.is(why(mesh.answer('bb-2', 'vm.create', order('b', rules))), 'ok')
+  t.regex(refusalOf(mesh.answer('aa-2', 'vm.create', order('b', rules))), /"apart dns by site"/)
+  t.is(codeOf(mesh.answer('bb-2', 'vm.create', order('b', rules))), 'ok')
   t.regex(move('a', 'bb'), /"apart dns by site"/)
   mesh.value('bb-2', 'vm.delete', { name: 'b', force: false })
-  t.is(why(mesh.answer('bb-2', 'vm.create', order('b', rules))), 'ok')
+  t.is(codeOf(mesh.answer('bb-2', 'vm.create', order('b', rules))), 'ok')
   for (const host of mesh.cluster.hostsOf('aa')) host.kill()
   mesh.run(5_000)
   t.regex(
-    why(mesh.answer('bb-2', 'vm.create', order('c', { apart: [{ group: 'ntp', by: 'site' }] }))),
+    refusalOf(mesh.answer('bb-2', 'vm.create', order('c', { apart: [{ group: 'ntp', by: 'site' }] }))),
     /mesh/,
   )
-  t.is(why(mesh.answer('bb-2', 'vm.create', order('c', { apart: [{ group: 'ntp' }] }))), 'ok')
+  t.is(codeOf(mesh.answer('bb-2', 'vm.create', order('c', { apart: [{ group: 'ntp' }] }))), 'ok')
   for (const host of mesh.cluster.hostsOf('aa')) host.start()
   mesh.run(15_000)
   t.like(label('aa-2', {}).labels, { disk: 'ssd' })

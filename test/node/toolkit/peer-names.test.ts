@@ -4,8 +4,8 @@ import type { EventView, GroupView, HealthView } from '../../../node/rpc/views.t
 import { eventText } from '../../../node/cli/columns/events.ts'
 import { type Output, render } from '../../../node/cli/output/formats.ts'
 import { envelope, errorEnvelope } from '../../../node/endpoints/control/envelope.ts'
-import { describeFailure } from '../../../protocols/errors.ts'
 import { Mesh } from '../mesh.ts'
+import { refusalOf } from '../../refusals.ts'
 
 const OUTPUT: Output = { format: 'table', header: false, colour: false, columns: 'leader', nowMs: 0 }
 
@@ -38,7 +38,7 @@ test('a name that two sites have is shown with its site', async (t) => {
   ]
   for (const [method, params] of refusals) {
     const outcome = mesh.answer('aa-1', method, params)
-    t.regex(outcome.ok ? 'ok' : describeFailure(outcome.failure), /aa\/node2 /, method)
+    t.regex(refusalOf(outcome), /aa\/node2 /, method)
   }
 })
 

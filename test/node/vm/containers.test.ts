@@ -5,17 +5,15 @@ import { envFileFault, variablesIn } from '../../../node/vm/containers/env-file.
 import { fillSecrets } from '../../../node/vm/user-data/secret-filling.ts'
 import { newSpec } from '../../../node/vm/spec/spec-checks.ts'
 import { specOf } from '../../../node/vm/spec/stored-spec.ts'
-import { describeFailure } from '../../../protocols/errors.ts'
-import type { Outcome } from '../../../protocols/outcome.ts'
 import { publish } from '../features/fleets/publish.ts'
 import { Mesh } from '../mesh.ts'
 import { withImageKeys } from '../../../node/vm/mountable.ts'
 import { compareSpecs } from '../../../node/vm/spec/applied-spec.ts'
+import { codeOf, refusalOf } from '../../refusals.ts'
 
 const DATA = { volume: 'data', mount: '/data', sizeMiB: 1 }
 const disksWith = (image: string, ...more: object[]) => [{ image }, { sizeMiB: 1 }, ...more]
 const APP = { name: 'app', runtime: 'container', disks: disksWith('one', DATA) }
-const why = (outcome: Outcome<unknown>) => (outcome.ok ? '' : describeFailure(outcome.failure))
 
 class Sites extends Mesh {
   constructor() {
@@ -95,13 +93,13 @@ test('a value in a list of variables stays one value', (t) => {
 
 test('a new image keeps the volumes, and the container moves cold with its reason', (t) => {
   const mesh = new Sites()
-  t.is(why(mesh.start()), '')
+  t.is(codeOf(mesh.start()), 'ok')
   const { count } = mesh
-  t.is(why(mesh.set({ disks: disksWith('two', DATA) })), '')
+  t.is(codeOf(mesh.set({ disks: disksWith('two', DATA) })), 'ok')
   t.true(mesh.hasImage('one'))
   mesh.restart()
   t.true(mesh.hasImage('two'))
-  t.regex(why(mesh.answer('aa-1', 'vm.move', { name: 'app', to: 'bb', mode: 'live' })), /isolation: vm/)
+  t.regex(refusalOf(mesh.answer('aa-1', 'vm.move', { name: 'app', to: 'bb', mode: 'live' })), /isolation: vm/)
   mesh.movesTo('aa-1', 'app', 'bb-1')
   mesh.run(2_000)
   t.true(mesh.hasImage('two', 'bb-1'))
@@ -137,8 +135,8 @@ test('an older version of an image is the way back, and a system container keeps
     replace: true,
   })
   mesh.run(2_000)
-  t.is(why(mesh.set({ disks: disksWith('one~1'), container: { system: true } })), '')
-  t.regex(why(mesh.set({ disks: disksWith('two'), container: null })), /system container keeps/)
+  t.is(codeOf(mesh.set({ disks: disksWith('one~1'), container: { system: true } })), 'ok')
+  t.regex(refusalOf(mesh.set({ disks: disksWith('two'), container: null })), /system container keeps/)
   const origins = { containerIn: () => ({ arch: 'arm64', system: true }) as const }
   const file = newSpec.parse(APP)
   const stored = { ...withImageKeys(file, origins), cpuModel: 'max' }
@@ -148,24 +146,24 @@ test('an older version of an image is the way back, and a system container keeps
 
 test('no host mounts a disk from outside, or one that a VM has held', (t) => {
   const mesh = new Sites()
-  t.regex(why(mesh.start({ disks: [{ image: 'base', mountable: true }] })), /image of a disk/)
+  t.regex(refusalOf(mesh.start({ disks: [{ image: 'base', mountable: true }] })), /image of a disk/)
   const foreign = { image: 'base', mount: '/a', mountable: true }
-  t.regex(why(mesh.start({ disks: disksWith('one', foreign) })), /does not mount/)
-  t.regex(why(mesh.start({ runtime: 'qemu', disks: [{ image: 'one' }] })), /image of a container/)
+  t.regex(refusalOf(mesh.start({ disks: disksWith('one', foreign) })), /does not mount/)
+  t.regex(refusalOf(mesh.start({ runtime: 'qemu', disks: [{ image: 'one' }] })), /image of a container/)
   mesh.start()
-  t.regex(why(mesh.set({ disks: disksWith('one', DATA, foreign) })), /does not mount/)
-  t.is(why(mesh.set({ isolation: 'vm' })), '')
+  t.regex(refusalOf(mesh.set({ disks: disksWith('one', DATA, foreign) })), /does not mount/)
+  t.is(codeOf(mesh.set({ isolation: 'vm' })), 'ok')
   t.notRegex(mesh.app().spec, /mountable/)
-  t.regex(why(mesh.set({ isolation: 'process' })), /does not mount/)
+  t.regex(refusalOf(mesh.set({ isolation: 'process' })), /does not mount/)
 })
 
 test('the image of a container is refused as a disc', (t) => {
   const mesh = new Sites()
   const withDisc = (image: string) => [{ image: 'base' }, { image, media: 'cdrom' }]
   const refusal = /^cdrom: one is the image of a container, not of a disc/
-  t.regex(why(mesh.start({ runtime: 'qemu', disks: withDisc('one') })), refusal)
-  t.is(why(mesh.start({ runtime: 'qemu', disks: withDisc('base') })), '')
-  t.regex(why(mesh.set({ disks: withDisc('one') })), refusal)
+  t.regex(refusalOf(mesh.start({ runtime: 'qemu', disks: withDisc('one') })), refusal)
+  t.is(codeOf(mesh.start({ runtime: 'qemu', disks: withDisc('base') })), 'ok')
+  t.regex(refusalOf(mesh.set({ disks: withDisc('one') })), refusal)
 })
 
 test('a fleet of containers goes back from a broken image, and keeps its volume and a variable of its site', (t) => {

@@ -6,6 +6,7 @@ import { BASELINE_LEVEL, FEATURE_LEVEL } from '../../../../protocols/features.ts
 import { labelOf, type Machine, pick, readConfig } from '../../../../node/base/config/config.ts'
 import type { Flags, Key } from '../../../../node/base/config/config-keys.ts'
 import { describeFailure, exitOf } from '../../../../protocols/errors.ts'
+import { refusalOf } from '../../../refusals.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'godwit-config-'))
 test.after.always(() => rmSync(folder, { recursive: true, force: true }))
@@ -250,7 +251,7 @@ for (const [what, flags, env, text, said] of faults) {
 test('a given configuration file must exist', async (t) => {
   const outcome = await read({ config: join(folder, 'none.yaml') })
   t.false(outcome.ok)
-  t.regex(outcome.ok ? '' : describeFailure(outcome.failure), /none\.yaml: no such file/)
+  t.regex(refusalOf(outcome), /none\.yaml: no such file/)
 })
 
 const hosts: [host: string, label: string][] = [
@@ -313,7 +314,7 @@ test('a peer listens on IPv6 as well, unless the kernel lacks it', async (t) => 
 test('a highest feature level below the baseline is refused', async (t) => {
   const limited = (level: number) => read({ config: file('') }, { GODWIT_RAFT_LEVEL_MAX: String(level) })
   const outcome = await limited(BASELINE_LEVEL - 1)
-  t.regex(outcome.ok ? '' : describeFailure(outcome.failure), /GODWIT_RAFT_LEVEL_MAX.*must be at least 45/)
+  t.regex(refusalOf(outcome), /GODWIT_RAFT_LEVEL_MAX.*must be at least 45/)
   t.true((await limited(BASELINE_LEVEL)).ok)
 })
 

@@ -5,12 +5,12 @@ import { join } from 'node:path'
 import test from 'ava'
 import { readConfig } from '../../../../node/base/config/config.ts'
 import { joinMesh } from '../../../../node/cluster/data-folder/init.ts'
-import { describeFailure } from '../../../../protocols/errors.ts'
 import { encodeToken } from '../../../../protocols/join/token.ts'
 import { openJoinListener } from '../../../../protocols/libp2p/join-listener.ts'
 import { newPrivateKey, peerIdOf } from '../../../../protocols/libp2p/identity.ts'
 import { ok } from '../../../../protocols/outcome.ts'
 import { valueOf } from '../../../migration/gateway/support.ts'
+import { refusalOf } from '../../../refusals.ts'
 
 test('a token that has expired by this host’s clock is shown to its issuer, and the clock is named when nobody answers', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'godwit-join-'))
@@ -39,8 +39,5 @@ test('a token that has expired by this host’s clock is shown to its issuer, an
   await joinListener.close()
   const late = await joins('late')
   t.like(late, { ok: false, failure: { code: 'TOKEN_REFUSED', why: 'expired' } })
-  t.regex(
-    late.ok ? '' : describeFailure(late.failure),
-    /expired at 2020-01-01T.*the clock of this host shows 20/,
-  )
+  t.regex(refusalOf(late), /expired at 2020-01-01T.*the clock of this host shows 20/)
 })

@@ -1,9 +1,10 @@
 /** `vm failover` for a VM whose whole site is silent: what it needs, and what the site does when it returns. */
 import test from 'ava'
-import { describeFailure, nextStep } from '../../../../protocols/errors.ts'
+import { nextStep } from '../../../../protocols/errors.ts'
 import { must } from '../../../../protocols/outcome.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { PointMesh } from '../points/support.ts'
+import { refusalOf } from '../../../refusals.ts'
 
 const FORCED = { name: 'aa/web', force: true }
 
@@ -83,7 +84,7 @@ test('a site that answers without a majority gets no fork unless one is asked fo
   mesh.add('web')
   mesh.lose('aa-1', 'aa-2')
   const refused = mesh.typed('bb-1', 'vm.failover', FORCED)
-  t.regex(refused.ok ? '' : describeFailure(refused.failure), /^site aa has no majority/)
+  t.regex(refusalOf(refused), /^site aa has no majority/)
   t.deepEqual(mesh.guests(), [])
   t.like(mesh.done('bb-1', 'vm.failover', { name: 'aa/web', as: 'web' }), { fork: 'bb/web' })
 })

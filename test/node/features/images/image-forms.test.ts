@@ -7,7 +7,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { qemuImageReader } from '../../../../node/drivers/qemu/image-reader.ts'
-import { describeFailure } from '../../../../protocols/errors.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import { openChunkStore } from '../../../../storage/files/chunks/chunk-store.ts'
 import { materialise } from '../../../../storage/files/export/export.ts'
@@ -17,6 +16,7 @@ import type { ImageFormat } from '../../../../storage/images/image-reader.ts'
 import { buildGuestImage } from '../../../guest/guest.ts'
 import { folderOf } from '../../../storage/folder.ts'
 import { valueOf } from '../../drivers/qemu/outcome.ts'
+import { refusalOf } from '../../../refusals.ts'
 
 const MIB = 1024 ** 2
 const BYTES = 6 * MIB
@@ -225,7 +225,7 @@ for (const [what, make, why] of refused)
   test(`no image is made of ${what}`, async (t) => {
     const scene = await sceneOf(t)
     const outcome = await scene.bring(await make(scene))
-    t.regex(outcome.ok ? 'imported' : describeFailure(outcome.failure), why)
+    t.regex(refusalOf(outcome), why)
   })
 
 test('--file chooses a disk of an archive, and --format raw takes any bytes', async (t) => {
@@ -252,7 +252,7 @@ test('the checksum is that of the file as published, packed or not', async (t) =
     .digest('hex')
   t.true((await scene.bring(path, { checksum: `sha512:${sum.toUpperCase()}` })).ok)
   const other = await scene.bring(path, { checksum: `sha512:${'0'.repeat(128)}` })
-  t.regex(other.ok ? '' : describeFailure(other.failure), new RegExp(`sha512 is ${sum}, not 0+`))
+  t.regex(refusalOf(other), new RegExp(`sha512 is ${sum}, not 0+`))
 })
 
 test('a file that grows while it is read is refused', async (t) => {
@@ -268,7 +268,7 @@ test('a file that grows while it is read is refused', async (t) => {
   over.abort()
   await writing
   await file.close()
-  t.regex(outcome.ok ? '' : describeFailure(outcome.failure), /changed while it was read/)
+  t.regex(refusalOf(outcome), /changed while it was read/)
 })
 
 /** Sends a file as the command line sends its standard input. */
@@ -295,6 +295,6 @@ test('a stream is imported in any form, and refused when its sender ends early',
     const outcome = await bring(pipe(t, await folderOf(t), content, true), { checksum })
     t.true((await disk(outcome)).equals(await readFile(raw)), path)
     const early = await bring(pipe(t, await folderOf(t), content, false))
-    t.regex(early.ok ? '' : describeFailure(early.failure), /ended early/)
+    t.regex(refusalOf(early), /ended early/)
   }
 })

@@ -8,12 +8,12 @@ import { withReachableBits } from '../../../../node/drivers/qemu/engine.ts'
 import { CPU_LEVELS, levelsWith } from '../../../../node/vm/cpu-levels.ts'
 import { vmSpec } from '../../../../node/vm/spec/spec-checks.ts'
 import { writeSpec } from '../../../../node/vm/spec/stored-spec.ts'
-import { describeFailure } from '../../../../protocols/errors.ts'
 import { type Engine, message, type Platform } from '../../../../protocols/move/messages.ts'
 import { spelled } from '../../../../protocols/wording/phrases.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { Mesh } from '../../mesh.ts'
 import { guestOn, platformOf, RECORDED, type Recorded } from './recorded-hosts.ts'
+import { refusalOf } from '../../../refusals.ts'
 
 const LEVEL = { model: 'qemu64', features: [...(CPU_LEVELS.get('x86-64-v2-aes') ?? [])], addressBits: 36 }
 const SECOND_LAYOUT = { model: 'qemu64', features: [...(CPU_LEVELS.get('x86-64-v2') ?? [])], addressBits: 40 }
@@ -124,7 +124,7 @@ test('a move to a lesser CPU is refused when it is to be live, and cold otherwis
   equip(mesh, 'bb-1', platformOf('Core-i7-8550U'), guestOn('Core-i7-8550U'))
   for (const mode of ['live', 'warm']) {
     const refused = mesh.answer('aa-2', 'vm.move', { name: 'web', to: 'bb-1', mode })
-    t.regex(refused.ok ? '' : describeFailure(refused.failure), /lacks hle/)
+    t.regex(refusalOf(refused), /lacks hle/)
   }
   const asked = { name: 'web', to: 'bb-1', mode: 'auto' }
   t.like(mesh.value<MoveForecast>('aa-1', 'vm.forecast', asked), { mode: 'cold' })
@@ -144,10 +144,7 @@ test('a cold move to a host that cannot give the CPU model is refused, and chang
   equip(mesh, host, platformOf('Xeon-Gold-6130'), guestOn('Xeon-Gold-6130'))
   equip(mesh, 'bb-1', platformOf('Core-i7-8700'), guestOn('Core-i7-8700'))
   const refused = mesh.answer(host, 'vm.move', { name: 'web', to: 'bb-1', mode: 'cold' })
-  t.regex(
-    refused.ok ? '' : describeFailure(refused.failure),
-    /bb-1 cannot give .*Skylake-Server: it lacks avx512/,
-  )
+  t.regex(refusalOf(refused), /bb-1 cannot give .*Skylake-Server: it lacks avx512/)
   t.is(mesh.vm(host, id)?.move, undefined)
 })
 

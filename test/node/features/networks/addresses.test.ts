@@ -2,15 +2,14 @@
 import test from 'ava'
 import { nicOf } from '../../../../node/cli/commands/vms/nic-flag.ts'
 import { overlapsOf, whyNoSubnet } from '../../../../node/drivers/network/subnets.ts'
-import { describeFailure } from '../../../../protocols/errors.ts'
 import { must, type Outcome } from '../../../../protocols/outcome.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { byHand } from '../../../../simulator/scenarios/split/interventions.ts'
 import { long } from '../../../tier.ts'
 import { PairMesh } from '../failover/support.ts'
+import { codeOf, refusalOf } from '../../../refusals.ts'
 
 const nics = [{ kind: 'network', network: 'shop' }]
-const said = (outcome: Outcome<unknown>): string => (outcome.ok ? 'ok' : describeFailure(outcome.failure))
 
 class Shop extends PairMesh {
   #count = 0
@@ -40,7 +39,7 @@ class Shop extends PairMesh {
     const addresses = []
     for (;;) {
       const made = this.add(at)
-      if (!made.ok) return { addresses, why: said(made) }
+      if (!made.ok) return { addresses, why: refusalOf(made) }
       addresses.push(this.address(at, made.value.id))
     }
   }
@@ -110,22 +109,22 @@ test('--nic takes a network and a rate', (t) => {
 test('a site that is cut off issues its own addresses until they run out, and none after a recovery', (t) => {
   const mesh = new Shop()
   t.regex(
-    said(mesh.typed('aa-2', 'network.create', { name: 'lab', subnet: '10.77.0.0/16' })),
+    refusalOf(mesh.typed('aa-2', 'network.create', { name: 'lab', subnet: '10.77.0.0/16' })),
     /of network shop/,
   )
-  t.is(said(mesh.add('aa-2', { nics: [{ kind: 'network', network: 'lab' }] })), 'no network named lab')
+  t.is(refusalOf(mesh.add('aa-2', { nics: [{ kind: 'network', network: 'lab' }] })), 'no network named lab')
   mesh.cluster.network.cutSite('bb')
   const { addresses, why } = mesh.fill('bb-1')
   t.true(addresses.length >= 6)
   t.regex(why, /site bb has run out of address blocks of network shop.*reaches the mesh/)
   must(mesh.typed('bb-1', 'vm.delete', { name: 'v1' }))
   mesh.recover('bb-1', 'site/bb')
-  t.regex(said(mesh.add('bb-1')), /run out/)
+  t.is(codeOf(mesh.add('bb-1')), 'NO_ADDRESS')
   mesh.cluster.network.heal()
   mesh.run(30_000)
   for (const at of ['bb-1', 'aa-2']) addresses.push(mesh.address(at, must(mesh.add(at)).id))
   t.is(new Set(addresses).size, addresses.length)
-  t.regex(said(mesh.typed('aa-2', 'network.delete', { name: 'shop', force: true })), /has NICs of/)
+  t.is(codeOf(mesh.typed('aa-2', 'network.delete', { name: 'shop', force: true })), 'NETWORK_IN_USE')
 })
 
 test('an address follows its VM, and is free again once its site knows of the deletion', (t) => {
@@ -141,7 +140,7 @@ test('an address follows its VM, and is free again once its site knows of the de
   t.deepEqual(mesh.fill('aa-1').addresses, [])
   mesh.cluster.network.heal()
   mesh.run(30_000)
-  t.regex(said(mesh.add('aa-1', { name: 'v1' })), /exists already/)
+  t.is(codeOf(mesh.add('aa-1', { name: 'v1' })), 'NAME_TAKEN')
   t.deepEqual(mesh.fill('aa-1').addresses, [addresses[0]])
 })
 

@@ -6,16 +6,14 @@ import { type Answer, type Method, OPERATIONS } from '../../../../node/rpc/opera
 import { applySite } from '../../../../node/state/site-machine.ts'
 import { changeSpec } from '../../../../node/vm/spec/changed-spec.ts'
 import { vmSpec } from '../../../../node/vm/spec/spec-checks.ts'
-import { describeFailure } from '../../../../protocols/errors.ts'
-import type { Outcome } from '../../../../protocols/outcome.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { long } from '../../../tier.ts'
 import { Mesh } from '../../mesh.ts'
+import { refusalOf } from '../../../refusals.ts'
 
 const PRINTER = 'usb:04b8:0202'
 const ABLE = { machines: [1], uefi: false, v2: false, bridges: [], vlans: [] }
 
-const why = (outcome: Outcome<unknown>): string => (outcome.ok ? '' : describeFailure(outcome.failure))
 const till = (name: string, host?: string, more = {}) => ({
   spec: vmSpec.parse({ ...specNamed(name), devices: ['printer'], ...more }),
   ...(host && { host }),
@@ -30,7 +28,7 @@ function shops(peers: number, ...withPrinter: string[]) {
   mesh.run(4_000)
   return {
     mesh,
-    refusal: (method: Method, params: object): string => why(mesh.typed('aa-1', method, params)),
+    refusal: (method: Method, params: object): string => refusalOf(mesh.typed('aa-1', method, params)),
     holders: () =>
       mesh.value<Answer<'device.list'>>('bb-1', 'device.list', {}).devices.map(({ holder }) => holder),
     does: (method: Method, params: object): void => {
@@ -63,7 +61,7 @@ test('addresses, and the devices that they mean', (t) => {
 
 test('specs that cannot have devices', (t) => {
   const spec = till('till').spec
-  t.regex(why(changeSpec(spec, { failover: 'automatic' })), /godwit vm failover/)
+  t.regex(refusalOf(changeSpec(spec, { failover: 'automatic' })), /godwit vm failover/)
   t.regex(
     `${vmSpec.safeParse({ ...spec, runtime: 'container' }).error?.message}`,
     /only with `isolation: vm`/,
@@ -79,7 +77,7 @@ test('two creates at once, a pending change, and moves', (t) => {
   const state = structuredClone(mesh.context('aa-1').agreement.site.state)
   for (const { epoch, host, spec } of Object.values(state.vms))
     t.regex(
-      why(applySite(state, { kind: 'reserve', m: 'm', vm: 'v', name: 'far', epoch, host, spec })),
+      refusalOf(applySite(state, { kind: 'reserve', m: 'm', vm: 'v', name: 'far', epoch, host, spec })),
       /has given device/,
     )
 

@@ -5,6 +5,7 @@ import { must } from '../../../../protocols/outcome.ts'
 import type { StatusView } from '../../../../node/rpc/views.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { Mesh } from '../../mesh.ts'
+import { refusalOf } from '../../../refusals.ts'
 
 const GIB = 1024
 
@@ -52,5 +53,5 @@ test('a VM moves to a host that lacks its pool, and gets no other pool that its 
   mesh.movesTo('aa-2', 'web', 'aa-1')
   t.is(mesh.vm('aa-1', id)?.host, mesh.host('aa-1').terms.id)
   const set = mesh.answer('aa-1', 'vm.set', { name: 'web', changes: { pool: 'nas' } })
-  t.regex(set.ok ? '' : describeFailure(set.failure), /has no pool nas/)
+  t.regex(refusalOf(set), /has no pool nas/)
 })

@@ -5,6 +5,7 @@ import { siteCommand, type SiteCommand } from '../../../../node/state/site-machi
 import type { Epoch } from '../../../../protocols/epoch.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import { Mesh } from '../../mesh.ts'
+import { codeOf } from '../../../refusals.ts'
 
 const m = '01J00000000000000000000001'
 const vm = `harbour1-${m}`
@@ -97,8 +98,6 @@ function answersTo(mesh: Mesh, questions: readonly unknown[]): Outcome<unknown>[
   mesh.until('all are answered', () => answers.length === questions.length)
   return answers
 }
-
-const codeOf = (outcome: Outcome<unknown>): string => (outcome.ok ? 'ok' : outcome.failure.code)
 
 /** A frame in which the good spec is another one, with spaces behind it to have as many bytes. */
 function swapped(frame: Uint8Array, spec: string): Uint8Array {

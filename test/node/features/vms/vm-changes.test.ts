@@ -8,6 +8,7 @@ import type { VmSpec } from '../../../../node/vm/spec/spec.ts'
 import { specNamed } from '../../../../simulator/operators.ts'
 import { ABILITIES } from '../../../pairs/simulated.ts'
 import { Mesh } from '../../mesh.ts'
+import { codeOf } from '../../../refusals.ts'
 
 const create = (mesh: Mesh, name: string, more: object = {}): void => {
   mesh.value('aa-1', 'vm.create', { spec: { ...specNamed(name), ...more }, start: true, dryRun: false })
@@ -64,7 +65,7 @@ test('a VM gets another name, also in the specs of VMs that depend on it', (t) =
   create(mesh, 'web', { dependsOn: ['db'] })
   t.like(set(mesh, 'db', { name: 'data' }), { ok: true, value: { name: 'data', atOnce: ['name'] } })
   t.deepEqual(specNow(mesh, 'web')?.dependsOn, ['data'])
-  t.regex(said(set(mesh, 'data', { name: 'web' })), /NAME_TAKEN/)
+  t.is(codeOf(set(mesh, 'data', { name: 'web' })), 'NAME_TAKEN')
 })
 
 test('a rename is refused while a VM that depends on it moves, and no command in flight brings the old name back', (t) => {
@@ -87,7 +88,7 @@ test('a rename is refused while a VM that depends on it moves, and no command in
   mesh.run(3_000)
   t.like(answers.flat(), [{ ok: true }, { ok: true }, { failure: { code: 'NOT_FOUND', name: 'db' } }])
   t.like(specNow(mesh, 'app'), { dependsOn: ['data'], autostart: false })
-  t.regex(said(set(mesh, 'app', { dependsOn: ['db'] })), /NOT_FOUND/)
+  t.is(codeOf(set(mesh, 'app', { dependsOn: ['db'] })), 'NOT_FOUND')
 })
 
 test('a rename whose leader dies has changed all specs or none, and does not claim that nothing happened', (t) => {
@@ -118,7 +119,7 @@ test('what no host could run, and what a VM keeps, is refused with its key', (t)
     said(set(mesh, 'web', { failover: 'automatic' })),
     /USAGE.*automatic failover needs a synchronous copy/,
   )
-  t.regex(said(set(mesh, 'web', { memory: '4TiB' })), /NO_HOST/)
+  t.is(codeOf(set(mesh, 'web', { memory: '4TiB' })), 'NO_HOST')
   // The simulated host publishes no abilities, like one of the first release.
   t.regex(said(set(mesh, 'web', { machine: 2 })), /NO_HOST.*machine of the spec/)
   t.is(specNow(mesh, 'web')?.machine, undefined)
