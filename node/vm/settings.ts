@@ -1,8 +1,9 @@
 /** Takes the settings out of a VM's spec, and puts them into another. Settings are the keys that are not hardware. */
 import { SPEC_BYTES_MAX } from '../../protocols/limits.ts'
-import { AT_ONCE, isMap, restoredSpec } from './spec/changed-spec.ts'
+import { AT_ONCE, restoredSpec } from './spec/changed-spec.ts'
 import type { VmSpec } from './spec/spec.ts'
 import { specOf, unsupportedIn, writeSpec } from './spec/stored-spec.ts'
+import { isMap } from '../base/plain-data.ts'
 
 /** Returns the settings of a spec as JSON. */
 export const settingsOf = (spec: VmSpec): string =>

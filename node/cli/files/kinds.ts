@@ -1,6 +1,6 @@
 /** The kinds of documents, in the order in which `apply` makes them. */
 import { nearest } from '../../base/config/yaml.ts'
-import { isMap } from '../../vm/spec/changed-spec.ts'
+import { isMap } from '../../base/plain-data.ts'
 import { mistake, type Source } from './documents.ts'
 import { FLEET } from './fleet.ts'
 import type { Kind } from './kind.ts'

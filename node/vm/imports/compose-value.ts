@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { Path, YamlDocument } from '../../base/config/yaml.ts'
-import { isMap } from '../spec/changed-spec.ts'
+import { isMap } from '../../base/plain-data.ts'
 import { interpolate, type Variables } from './compose-text.ts'
 
 type Scene = { readonly document: YamlDocument; readonly variables: Variables }

@@ -14,6 +14,7 @@ import { isEmpty } from '../placement-rules.ts'
 import { whyNotChanged } from '../hardware.ts'
 import { keepingKernel } from '../kernel-disc.ts'
 import { isSmallVm } from '../runtimes.ts'
+import { isMap } from '../../base/plain-data.ts'
 
 export type Changes = Readonly<Record<string, unknown>>
 
@@ -155,6 +156,3 @@ export function merge(target: unknown, patch: unknown): unknown {
   }
   return Object.fromEntries(result)
 }
-
-export const isMap = (value: unknown): value is Readonly<Record<string, unknown>> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)

@@ -21,7 +21,7 @@ import { withSlots } from './vm-disk-flags.ts'
 import { sendChanges, VM_CHANGED } from './vm-machine.ts'
 import { checkExact } from '../../exact-names.ts'
 import { mayDestroy } from '../../../rpc/exact-names.ts'
-import { isMap } from '../../../vm/spec/changed-spec.ts'
+import { isMap } from '../../../base/plain-data.ts'
 import { confirmedChanges } from '../../losses.ts'
 
 export const vmEdit: Command = {

@@ -17,7 +17,7 @@ import {
   valueAt,
 } from '../../../base/config/yaml.ts'
 import { inProject } from '../../../state/access/projects.ts'
-import { isMap } from '../../../vm/spec/changed-spec.ts'
+import { isMap } from '../../../base/plain-data.ts'
 import { whyUnreachable } from '../../../vm/health.ts'
 import { escapeSecrets, secretNamesIn, withSealed } from '../../../vm/user-data/sealed-user-data.ts'
 import { digestOf } from '../../../vm/spec/spec-digest.ts'

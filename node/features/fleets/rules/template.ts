@@ -11,7 +11,7 @@ import {
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { parseHours } from '../../../../protocols/rate/schedule.ts'
 import { type Checked, checkValue } from '../../../base/config/yaml.ts'
-import { isMap } from '../../../vm/spec/changed-spec.ts'
+import { isMap } from '../../../base/plain-data.ts'
 import { HOW_TO_CHECK, isCheck } from '../../../vm/check-text.ts'
 import { parseSpan } from '../../../vm/protection/protection.ts'
 import { secretSources } from '../../../vm/user-data/secret-sources.ts'
