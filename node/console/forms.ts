@@ -10,7 +10,7 @@ const NARROWER_HINTS: Readonly<Record<string, string>> = {
   'ssh-key': 'the text of a public key, such as ssh-ed25519 AAAA…',
   cdrom: 'the name of an image, or the web address of an ISO file',
   path: 'a name of the catalog such as debian:13, or an address that begins with https:// or docker://',
-  nic: 'one card; options follow with commas: bridge=br0,vlan=10,address=192.0.2.10/24,gateway=192.0.2.1',
+  nic: 'one NIC; options follow with commas: bridge=br0,vlan=10,address=192.0.2.10/24,gateway=192.0.2.1',
   now: 'give the change to the running guest; otherwise it waits for the next start',
   'vm backup every': 'the time between two backups, such as 4h or 1d',
   'vm backup keep': 'how long backups stay: 7d,4w keeps all for 7 days, and one a week for 4 weeks',

@@ -205,10 +205,10 @@ const rows = {
   godwit_images_used_bytes: gauge(
     'bytes',
     [],
-    'Disk space that images and kept copies of moved VMs use on this peer.',
+    'Disk space that images and kept disks of moved VMs use on this peer.',
   ),
-  godwit_images_kept_bytes: gauge('bytes', [], 'The part of that space that kept copies of moved VMs use.'),
-  godwit_images_quota_bytes: gauge('bytes', [], 'Quota for images and kept copies; +Inf without one.'),
+  godwit_images_kept_bytes: gauge('bytes', [], 'The part of that space that kept disks of moved VMs use.'),
+  godwit_images_quota_bytes: gauge('bytes', [], 'Quota for images and kept disks; +Inf without one.'),
   godwit_images_pinned: gauge('', [], 'Images that are pinned on this peer.'),
   godwit_store_scrubbed_bytes_total: counter(
     'bytes',

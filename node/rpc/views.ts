@@ -533,8 +533,8 @@ export const keptView = z.object({
 })
 
 const roomView = z.object({
-  usedBytes: z.number().describe('of images and kept copies'),
-  keptBytes: z.number().describe('of kept copies alone'),
+  usedBytes: z.number().describe('of images and kept disks'),
+  keptBytes: z.number().describe('of kept disks alone'),
   reservedBytes: z.number().describe('for downloads in progress'),
   quotaBytes: z.number().nullable().describe('null without a quota'),
   diskFreeBytes: z.number(),

@@ -50,7 +50,7 @@ export const IMAGE_ERRORS = {
       const needed = f.neededBytes === 0 ? 'room' : `about ${humanBytes(f.neededBytes)}`
       const amounts = `${f.what} needs ${needed}, and ${humanBytes(f.freeBytes)} are free`
       if (f.pool !== undefined) return `${amounts} in pool ${f.pool}, so its disks stay where they are`
-      const used = `images and kept copies use ${humanBytes(f.usedBytes)}`
+      const used = `images and kept disks use ${humanBytes(f.usedBytes)}`
       const why =
         f.quotaBytes === null
           ? `the disk is nearly full; ${used}`
@@ -78,7 +78,7 @@ export const IMAGE_ERRORS = {
   ONLY_COPY: row<{ copy: string }>({
     retry: true,
     exit: 4,
-    say: (f) => `no other peer is known to have the data of kept copy ${f.copy}, so it stays`,
+    say: (f) => `no other peer is known to have the data of the kept disks ${f.copy}, so they stay`,
     next: (f) => `godwit image kept --delete ${f.copy} --force, if nobody needs that data`,
   }),
   BUDGET_SPENT: row<{ site: string }>({

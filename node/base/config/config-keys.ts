@@ -268,7 +268,7 @@ const ROWS = [
     byFleet: true,
     kind: 'text',
     summary:
-      'disk space for images and kept copies of moved VMs: 200GiB, 80% of the disk, or off; a number alone is a percentage; 2 % of the disk stay free in any case',
+      'disk space for images and kept disks of moved VMs: 200GiB, 80% of the disk, or off; a number alone is a percentage; 2 % of the disk stay free in any case',
     otherwise: '90%',
   },
   {

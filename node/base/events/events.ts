@@ -301,7 +301,8 @@ export const EVENTS = {
     'warn',
     'protection',
     'vm',
-    ({ copy, why }) => `kept copy ${copy} stays as it is, and is not stored as a recovery point: ${why}`,
+    ({ copy, why }) =>
+      `the kept disks ${copy} stay as they are, and are not stored as a recovery point: ${why}`,
   ),
   'backup-failed': row<Vm & Why & { place: string }>(
     'warn',

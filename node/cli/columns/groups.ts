@@ -72,7 +72,7 @@ export const GROUPS: Views = {
       key: 'images',
       value: (v) => v.room.usedBytes,
       text: ({ room: { usedBytes, keptBytes, quotaBytes } }) => {
-        const kept = keptBytes > 0 ? `, ${humanBytes(keptBytes)} of it kept copies` : ''
+        const kept = keptBytes > 0 ? `, ${humanBytes(keptBytes)} of it kept disks` : ''
         const quota = quotaBytes === null ? 'no quota' : `a quota of ${humanBytes(quotaBytes)}`
         return `${humanBytes(usedBytes)} of ${quota}${kept}`
       },

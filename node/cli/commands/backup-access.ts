@@ -21,7 +21,7 @@ export const ACCESS: readonly OptionRow[] = [
 /** Returns the absolute path or the URL of a backup repository, and refuses the name of a folder on another machine. */
 export function placeOf(session: Session, typed: string): string {
   // An empty argument is refused, because an unset shell variable would otherwise select the current folder.
-  if (typed.trim() === '') usage('the place of the backups is empty: name a folder, or s3://bucket/path')
+  if (typed.trim() === '') usage("the repository's name is empty: name a folder, or s3://bucket/path")
   if (/^s3:\/\//i.test(typed)) return typed.replace(/^s3/i, 's3').replace(/\/+$/, '')
   const folder = resolve(session.io.cwd, typed)
   if (!looksRemote(typed)) return folder
@@ -42,7 +42,7 @@ export async function openRepository(
   const isBucket = path.startsWith('s3://')
   if (file !== undefined && session.has('plain')) usage('--plain takes no key')
   if (!isBucket && session.text('endpoint') !== undefined)
-    usage('--endpoint is for a place such as s3://bucket/path')
+    usage('--endpoint is for a repository such as s3://bucket/path')
   if (isBucket && variable('AWS_SESSION_TOKEN') !== undefined)
     usage(
       'AWS_SESSION_TOKEN is set, and a peer cannot renew temporary credentials: use an access key without one',

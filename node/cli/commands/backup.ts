@@ -35,7 +35,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     guesses: ['vzdump', 'backup create', 'backup add', 'backup init', 'backup run', 'backup schedule'],
     summary: 'Write a backup of VMs to a folder or a bucket, now or regularly',
     about:
-      'Only what the place lacks is written. The first backup prints a key: keep it outside the mesh. ' +
+      'Only what the repository lacks is written. The first backup prints a key: keep it outside the mesh. ' +
       'A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY once, and this peer remembers them.',
     arguments: [{ ...VMS, several: 'in turn' }],
     options: [
@@ -55,7 +55,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
         flags: '--no-freeze',
         summary: 'do not ask its agent to freeze its file systems; for all backups: vm set',
       },
-      { flags: '--off', summary: 'end the regular backups to this place; those that exist stay' },
+      { flags: '--off', summary: 'end the regular backups to this repository; those that exist stay' },
       ...ACCESS,
       { flags: '--new', summary: 'start new backups where earlier ones are gone, or no disk is mounted' },
       DETACH,

@@ -44,7 +44,7 @@ export function layersOf(given: Protection): Layer[] {
   const [rule] = protect.backups ?? []
   const backupDetail = rule ? `every ${rule.every} to ${rule.to}` : 'no schedule; as this peer knows'
   const replicaDetail = protect.replicas?.length ? `at ${protect.replicas.join(', ')}` : 'none is sent'
-  const historyDetail = protect.every ? `every ${protect.every}, and ${snapshots}` : snapshots
+  const pointsDetail = protect.every ? `every ${protect.every}, and ${snapshots}` : snapshots
   const replicaFault = faultOf('late') ?? vm.replicaFault?.why
   const replica = layer('Replica', replicatedAt(given), knowsPoints, replicaDetail, replicaFault)
   // A listed point earns no tick unless the peer counts a copy, because the list is older and its holder may be gone.
@@ -54,7 +54,7 @@ export function layersOf(given: Protection): Layer[] {
     ...siteFailoverOf(given),
     replica.tone === 'good' && !isCounted ? { ...replica, tone: 'soft' } : replica,
     layer('Backup', backup?.at, knowsBackups, backupDetail, vm.backupFault?.why),
-    layer('History', points.at(-1)?.at, knowsPoints, historyDetail, faultOf('paused')),
+    layer('Recovery point', points.at(-1)?.at, knowsPoints, pointsDetail, faultOf('paused')),
   ]
 }
 

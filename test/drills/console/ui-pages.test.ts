@@ -22,7 +22,7 @@ const PAGES: Record<string, readonly [string, ...string[]]> = {
   vms: ['VMs', 'Select office/orders'],
   vm: ['office/orders'],
   hardware: ['office/orders', 'Hardware'],
-  dialog: ['office/orders', 'Hardware', 'Add', 'Add a network card'],
+  dialog: ['office/orders', 'Hardware', 'Add', 'Add a NIC'],
   rules: ['office/orders', 'Protection'],
   move: ['office/orders', 'Move', 'harbour'],
   events: ['office/orders', 'Events'],
@@ -193,15 +193,15 @@ test('a wrong value is explained at its field, and a new VM gets its protection'
   await ui.shows('[aria-label=Rules]', /every 1h[^]*at depot[^]*every 1d at 02:30/)
 })
 
-test('an edit sends only what has changed, and a new card keeps the others with their ports', async (t) => {
+test('an edit sends only what has changed, and a new NIC keeps the others with their ports', async (t) => {
   await open('office/accounts', 'Hardware', 'Edit: CPUs (office/accounts)')
   await ui.press('dialog', 'Now')
   t.regex(await ui.submit({ cpus: '2' }), /^godwit vm set office\/accounts --cpus 2\n/)
   await ui.shows('main', /1; 2 at the next start/)
-  await ui.press('main', 'Add', 'Add a network card')
+  await ui.press('main', 'Add', 'Add a NIC')
   await ui.press('dialog', 'Across sites')
   await ui.submit()
-  await ui.shows('main', /Card 0\sbehind its host[^]*Card 1\snetwork backoffice[^]*8022:22/)
+  await ui.shows('main', /NIC 0\sbehind its host[^]*NIC 1\snetwork backoffice[^]*8022:22/)
   for (const [tag, shown] of [
     ['web\nmail', 'web, mail'],
     ['', 'none'],
@@ -212,12 +212,12 @@ test('an edit sends only what has changed, and a new card keeps the others with 
   }
 })
 
-test('a removed card leaves the next one its MAC address, and the graph says what it cannot count', async (t) => {
+test('a removed NIC leaves the next one its MAC address, and the graph says what it cannot count', async (t) => {
   await open('office/accounts')
   await ui.shows('.plots', /Network[^]*QEMU does not count/)
-  await ui.press('main', 'Hardware', 'Remove: Card 0 (office/accounts)')
+  await ui.press('main', 'Hardware', 'Remove: NIC 0 (office/accounts)')
   t.regex(await ui.submit(), /^godwit vm set office\/accounts --remove-nic 0 --if-digest \w+\n/)
-  await ui.shows('main', /Card 0\snetwork backoffice, mac 52:54:[^]*Forwarded ports\snone/)
+  await ui.shows('main', /NIC 0\snetwork backoffice, mac 52:54:[^]*Forwarded ports\snone/)
   await ui.press('main', 'Summary')
   await ui.shows('.plots', /^(?![^]*QEMU)[^]*Network/)
 })

@@ -12,14 +12,14 @@ const LIMIT_MS = 15 * 60_000
 /** The words that find a page with the controls to press there, its heading, and the titles of its buttons. */
 type Page = readonly [way: string, heading: RegExp, offers: string]
 
-/** `history` is what the row History offers, which depends on whether the VM has a schedule by then. */
-const commonPages = (history: string): Page[] => [
+/** `schedule` is what the row Schedule offers, which depends on whether the VM has a schedule by then. */
+const commonPages = (schedule: string): Page[] => [
   ['Overview', /^Overview/, 'Create'],
   ['VMs > Select hill/till', /^VMs/, 'Create, Power, Move, Protect'],
   [
     'hill/till > Protection',
     /^till/,
-    `Console, Snapshot, Move, Power, More, Clone, Rename, Delete, List files, Restore as a new VM, Restore, ${history}, Add`,
+    `Console, Snapshot, Move, Power, More, Clone, Rename, Delete, List files, Restore as a new VM, Restore, ${schedule}, Add`,
   ],
   ['hill', /^hill/, ''],
   ['Backups', /^Backups/, ''],
@@ -64,7 +64,7 @@ async function checkOffers(t: ExecutionContext, picture: string, pages: readonly
 /** Runs the actions of a VM's page that keep or copy its backup schedule, which these operators may not change. */
 async function changeScheduledVm(t: ExecutionContext, suffix: string, every: string): Promise<void> {
   await ui.find('hill/till')
-  await ui.press('main', 'Protection', 'Edit: History (hill/till)')
+  await ui.press('main', 'Protection', 'Edit: Schedule (hill/till)')
   await ui.submit({ every })
   await ui.press('main', 'Restore: first')
   await ui.submit({}, /take it back to first/)

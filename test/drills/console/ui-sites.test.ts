@@ -108,7 +108,7 @@ test('a port is published on a host, and closed again', async (t) => {
 
 test('a change that was prepared from an older state is refused, and the other change stays', async (t) => {
   await ui.find('harbour/web')
-  await ui.press('main', 'Hardware', 'Add', 'Add a network card')
+  await ui.press('main', 'Hardware', 'Add', 'Add a NIC')
   await godwit('vm set web --nic shop --nic user')
   await t.throwsAsync(ui.submit(), { message: /somebody has changed web/ })
   await ui.key('Escape')

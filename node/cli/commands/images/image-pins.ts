@@ -87,7 +87,7 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
       },
       DRY_RUN,
     ],
-    destroys: { what: 'with --delete, the kept copies' },
+    destroys: { what: 'with --delete, the kept disks' },
     examples: [
       ['image kept', 'with their age and size, and the peer that has the same data'],
       ['image kept --delete web', 'the disks that VM web has left here, after a question'],
@@ -102,7 +102,7 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
     name: 'image prune',
     summary: 'Delete the images that nothing on this peer uses',
     about:
-      'Images in use by a VM, a move, a job or a kept copy stay, and so do pinned ones. An image of this site is deleted only if ' +
+      'Images in use by a VM, a move, a job or kept disks stay, and so do pinned ones. An image of this site is deleted only if ' +
       'another peer of the site has all of it. Interrupted imports are deleted, too, and so are the recovery points that exports, backups, ' +
       'clones, standbys, restores and moves have left. Snapshots, the points of a rule and replicas stay.',
     options: [{ flags: '--force', summary: "delete the site's last copy of an image as well" }, DRY_RUN],

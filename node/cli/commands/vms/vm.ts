@@ -217,7 +217,7 @@ async function removeOne(session: Session): Promise<number> {
 
 const afterForce = (name: string, host: string): string =>
   `If it still runs somewhere, ${name} runs on there until ${host} reaches the mesh again. ` +
-  'Then the guest is stopped, and its disks stay there as a kept copy. If a standby was in sync, its volumes go on from that copy, ' +
+  'Then the guest is stopped, and that host keeps its disks. If a standby was in sync, its volumes go on from the standby, ' +
   'and later writes to them are lost.'
 
 /** Lists the VMs, with a warning for the sites of which this peer knows none because it has not heard from them. */

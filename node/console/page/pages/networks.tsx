@@ -92,7 +92,7 @@ const Members = ({ vms }: Network) => (
     <Table
       rows={vms}
       keyOf={({ address }) => address}
-      empty="No VM has a card on this network. Add one under Hardware, on the page of a VM."
+      empty="No VM has a NIC on this network. Add one under Hardware, on the page of a VM."
       columns={[
         { title: 'VM', sortBy: placeOf, cell: (vm) => <a href={href('vm', vm.id)}>{placeOf(vm)}</a> },
         { title: 'Address', sortBy: ({ address }) => address, cell: ({ address }) => address },

@@ -74,7 +74,7 @@ export function hardwareOf(shown: Shown, waiting: readonly string[] | undefined)
     },
     ...disksOf(shown).map((row) => ({ ...row, key: 'disks' })),
     ...nics.map((nic, at) => ({
-      part: `Card ${at}`,
+      part: `NIC ${at}`,
       key: 'nics',
       text: nicText({ ...nic, forwards: undefined })
         .replace(/^user/, 'behind its host')
@@ -99,13 +99,13 @@ const cardFields = ({ spec: { nics } }: Shown, at: number): Partial<Change> => (
   },
 })
 
-/** `--forward` reaches only one card, so the ports of several cards are edited together with their cards. */
+/** `--forward` reaches only one card, so the ports of several cards are edited together with their NICs. */
 function forwardsRow({ spec: { nics } }: Shown): Row {
   const lists = nics.map(({ forwards = [] }) => forwards).filter((list) => list.length > 0)
   const row = { part: 'Forwarded ports', key: 'nics' }
   const all = lists.flat()
   return lists.length > 1
-    ? { ...row, text: `${all.join(', ')}; edit them at their cards`, changes: [] }
+    ? { ...row, text: `${all.join(', ')}; edit them at their NICs`, changes: [] }
     : { ...row, text: all.join(', ') || 'none', changes: [listEdit('forward', all)] }
 }
 
@@ -157,7 +157,7 @@ export function additionsTo(shown: Shown): Change[] {
       : []),
     { label: 'Add a volume', fields: 'volume:1', isHot: true },
     {
-      label: 'Add a network card',
+      label: 'Add a NIC',
       values: { nic: 'user' },
       isHot: true,
       ...cardFields(shown, shown.spec.nics.length),

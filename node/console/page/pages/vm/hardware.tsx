@@ -63,7 +63,7 @@ export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
       {waiting.length > 0 && (
         <Notice tone="sea" action={<ActionButton label="Restart" command="vm restart" {...forVms([vm])} />}>
           The guest gets these changes at its next start:{' '}
-          {waiting.join(', ').replace('MiB', '').replace('nics', 'cards and ports')}.
+          {waiting.join(', ').replace('MiB', '').replace('nics', 'NICs and ports')}.
         </Notice>
       )}
       <div class="two halves">

@@ -149,7 +149,7 @@ function rulesOf(vm: Vm, shown: Shown): Rule[] {
       }
   return [
     {
-      name: 'History',
+      name: 'Schedule',
       text: every ? `a point every ${every}, kept for ${keep}` : 'no scheduled points',
       offers: [
         {

@@ -63,9 +63,9 @@ export function SummaryTab({ shown, vm }: { vm: Vm; shown: Reading<Shown> }) {
 
 function trafficNoteFor(shown: Shown): string | undefined {
   const { isolation, nics } = shown.spec
-  if (nics.length === 0) return 'The VM has no network card.'
+  if (nics.length === 0) return 'The VM has no NIC.'
   const isUncounted = (isQemu(shown) || isolation === 'vm') && nics.some(({ kind }) => kind === 'user')
-  return isUncounted ? 'QEMU does not count the traffic of a card behind its host (NAT).' : undefined
+  return isUncounted ? 'QEMU does not count the traffic of a NIC behind its host (NAT).' : undefined
 }
 
 export const SerialLog = ({ lines, vm }: { vm: Vm; lines: number }) => (
@@ -154,9 +154,7 @@ function Access({
 
 function whyNoAddress(nics: Shown['spec']['nics'] | undefined): string {
   if (nics?.every(({ kind }) => kind === 'user') !== true) return 'not known'
-  return nics.length === 0
-    ? 'It has no network card.'
-    : 'It is behind its host, so only forwarded ports reach it.'
+  return nics.length === 0 ? 'It has no NIC.' : 'It is behind its host, so only forwarded ports reach it.'
 }
 
 function loginIn(userData: string): string {
