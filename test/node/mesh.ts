@@ -18,7 +18,7 @@ type ClusterTerms = ConstructorParameters<typeof Cluster>[1]
 type Site = ClusterTerms['sites'][number] | number
 
 /** The abilities of a plain host, which has neither UEFI nor bridges. */
-export const PLAIN = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
+const PLAIN = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
 
 const CHUNK_BYTES = 4096
 
