@@ -151,9 +151,13 @@ async function checkServer(t: ExecutionContext, client: Client): Promise<void> {
 async function checkFileSystem(mesh: Mesh, host: Peer, id: string, rootAtMiB: number): Promise<void> {
   // Debian takes 15 s. A service that hangs, such as the guest agent, delays it by 90 s.
   must(await mesh.godwit(host, ['vm', 'stop', 'db', '--timeout', '1m'], { limitMs: STEP_MS }))
-  const raw = join(mesh.folder, 'disk.raw')
-  execFileSync('qemu-img', ['convert', '-O', 'raw', join(host.folder, 'disks/vms', id, 'disk0.qcow2'), raw])
-  execFileSync('e2fsck', ['-fn', `${raw}?offset=${rootAtMiB * 1024 ** 2}`])
+  const disk = join(host.folder, 'disks/vms', id, 'disk0.qcow2')
+  const partition = `driver=raw,offset=${rootAtMiB * 1024 ** 2},file.driver=qcow2,file.file.filename=${disk}`
+  const root = join(mesh.folder, 'root.raw')
+  execFileSync('qemu-img', ['convert', '-O', 'raw', '--image-opts', partition, root])
+  // The small guest powers off with its root still mounted, so its journal is replayed first.
+  execFileSync('e2fsck', ['-p', '-E', 'journal_only', root])
+  execFileSync('e2fsck', ['-fn', root])
 }
 
 /** @returns Whether the guest runs at the destination. Otherwise it runs at the source. */
