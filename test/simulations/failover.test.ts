@@ -1,12 +1,12 @@
 import test from 'ava'
+import { PLOTS } from '../../simulator/scenarios/failover/plots.ts'
 import { long } from '../tier.ts'
 import { seedsReachAll } from './seeds.ts'
 
 test('leases: seeds hold, and reach every moment', (t) => {
-  // Seeds 1 to 15 play one plot each. These pin what the tables of test/node/features/failover/rules.test.ts cannot:
-  // 7: a restored standby closes its copy. 11: a slow driver. 14: a waiver outlasts a forced takeover.
-  // 15: a takeover that a restored folder and a recovered log have both lost.
-  seedsReachAll(t, { scenario: 'leases', peers: 3, seeds: 45, kept: [7, 11, 14, 15] })
+  // The first seeds play one plot each.
+  const kept = Object.keys(PLOTS).map((_, at) => at + 1)
+  seedsReachAll(t, { scenario: 'leases', peers: 3, seeds: 45, kept })
 })
 
 long('leases-day: days without the failure of a host freeze no guest', (t) => {

@@ -39,18 +39,9 @@ export const bothLeases = (inSite: HostLeases, betweenSites: HostLeases): HostLe
     inSite.force(vm, (outcome) => (outcome.ok ? betweenSites.force(vm, done) : done(outcome))),
 })
 
-type Role = { disarm(done: () => void): void }
-
 /**
  * Turns off automatic takeover before the peer stops, both for its own VMs and for the VMs that it could take over.
  * Calls `done` once the peer neither holds nor renews a lease, or after DISARM_STOP_MS.
  */
-export const disarm = (
-  {
-    holder,
-    host,
-    siteHost,
-    standby,
-  }: Record<'host' | 'standby', Role> & Partial<Record<'holder' | 'siteHost', Role>>,
-  done: () => void,
-): void => all([host, standby, siteHost, holder], (role, next) => (role ? role.disarm(next) : next()), done)
+export const disarm = ({ holder, host, siteHost, standby }: Pairs, done: () => void): void =>
+  all([host, standby, siteHost, holder], (role, next) => role.disarm(next), done)

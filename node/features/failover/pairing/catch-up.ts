@@ -107,7 +107,7 @@ export class CatchUp {
   }
 
   #endSeed(): void {
-    if (this.#seed !== undefined) this.#ports.spendSeed?.(this.#seed.point)
+    if (this.#seed !== undefined) this.#ports.spendSeed(this.#seed.point)
     this.#seed = undefined
   }
 

@@ -104,7 +104,7 @@ export class PairedVm {
       isFenced: held?.isFenced === true,
       isWaived: held?.isWaived === true,
       isInDoubt: isInDoubt({ incarnation, link, note }, site.state, self),
-      lacksDisks: this.#ports.lacksDisks?.(vm) === true,
+      lacksDisks: this.#ports.lacksDisks(vm),
     }
     return this.sight
   }

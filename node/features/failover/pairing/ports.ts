@@ -51,8 +51,8 @@ export type HostPorts = Shared & {
   readonly links: Links
   readonly rpc: Pick<Rpc, 'call'>
   grants(): Grant[]
-  /** Returns whether the VM's disks are missing on this host. The method is absent where disks cannot go missing. */
-  lacksDisks?(vm: VmId): boolean
+  /** Returns whether the VM's disks are missing on this host. */
+  lacksDisks(vm: VmId): boolean
   /** Returns the synchronous copy that a VM should have, or undefined if it should have no copy. */
   wishOf(grant: Grant): Wish | undefined
   /**
@@ -63,31 +63,28 @@ export type HostPorts = Shared & {
   /** Returns why a host of the site is unavailable, as a phrase that follows its name: "is lost", "is draining". */
   whyAway(host: PeerId): Reason | undefined
   /** Returns whether a host has left the mesh. The site's log may still list that host. */
-  isRemoved?(host: PeerId): boolean
+  isRemoved(host: PeerId): boolean
   /** Returns the best host outside `except` for the VM's synchronous copy, or the reason why there is no such host. */
   choose(vm: VmId, wish: Wish, except: readonly PeerId[]): { host: PeerId } | Reason
   /**
    * Returns the placement rule that a takeover by `host` would break, or what `host` lacks to start the VM. The phrase
    * follows the host's name.
    */
-  whyRuledOut?(vm: VmId, host: PeerId): Reason | undefined
-  /**
-   * Returns the object that asks standbys whether they can start the VM. The method is absent where every standby can
-   * start every VM.
-   */
-  readinessOf?(vm: VmId): Readiness
+  whyRuledOut(vm: VmId, host: PeerId): Reason | undefined
+  /** Returns the object that asks standbys whether they can start the VM. */
+  readinessOf(vm: VmId): Readiness
   /** Why the site's group would have no majority after one more failure. */
   whyNoMajority(): Reason | undefined
   /** Makes the recovery point from which the standby makes its synchronous copy. */
   seed(vm: VmId, done: Done<Point>): void
   /** Releases a recovery point that was made for a standby's copy, once no more copies will be made from it. */
-  spendSeed?(point: Point): void
+  spendSeed(point: Point): void
 }
 
 export type StandbyPorts = Shared & {
   readonly copies: Omit<Copies, 'keepVariables'>
   /** Fetches the current TPM state for this standby's copies (tpm-follower.ts). */
-  followTpms?(): void
+  followTpms(): void
   /** Downloads a recovery point's images from the VM's host, and keeps them until `release`. */
   fetch(point: Point, from: PeerId, done: Done<void>): { release(): void }
   /**
@@ -102,7 +99,7 @@ export type StandbyPorts = Shared & {
   highestEpoch(vm: VmId): Epoch | undefined
   hasGrant(vm: VmId): boolean
   /** Looks up the VM's disks. While they are unknown, a copy of the VM may exist although `copies` does not list it. */
-  lookUpDisks?(vm: VmId): DiskPresence
+  lookUpDisks(vm: VmId): DiskPresence
   /**
    * Returns whether the VM needs no synchronous copy on this host any more: it was deleted, has left the site, or is on
    * this host with its own disks.

@@ -39,7 +39,7 @@ export class StandbyChoice {
     const wasAway = this.#awaySinceMs !== undefined
     const nowMs = clock.nowMs()
     this.host = wish && (before ?? standbyOf(record))
-    if (this.#ports.isRemoved?.(this.host ?? '') === true) this.host = undefined
+    if (this.#ports.isRemoved(this.host ?? '')) this.host = undefined
     const isAway = this.host !== undefined && this.#ports.whyAway(this.host) !== undefined
     this.#awaySinceMs = isAway ? (this.#awaySinceMs ?? nowMs) : undefined
     // The source of a move is the default standby, but has no copy yet. So it is replaced at once if it is unavailable,
@@ -50,7 +50,7 @@ export class StandbyChoice {
       isResting(this.#ports.site.state, this.host ?? '') ||
       nowMs - Math.min(this.#awaySinceMs ?? nowMs, failingSinceMs ?? nowMs) >= STANDBY_AWAY_MS
     if (wish !== undefined && nowMs >= this.#searchMs) this.#search(record, wish, isUseless)
-    this.#readiness ??= this.#ports.readinessOf?.(record.id)
+    this.#readiness ??= this.#ports.readinessOf(record.id)
     if (this.host !== undefined && !isAway && this.host === standbyOf(record)) this.#readiness?.ask(this.host)
     return this.host !== before || (wasAway && !isAway)
   }
@@ -72,7 +72,7 @@ export class StandbyChoice {
     const { clock, site } = this.#ports
     const key = `${site.appliedIndex} ${this.host} ${Math.floor(clock.nowMs() / SEARCH_MS)}`
     if (this.#rule.key !== key)
-      this.#rule = { key, why: this.host ? this.#ports.whyRuledOut?.(id, this.host) : undefined }
+      this.#rule = { key, why: this.host ? this.#ports.whyRuledOut(id, this.host) : undefined }
     return this.#rule.why
   }
 
@@ -113,8 +113,7 @@ export class StandbyChoice {
     const isNamed = wish.preferred.includes(found.host)
     const isFitter =
       isUnfit &&
-      (noRoom(site.state, found.host, record) ?? this.#ports.whyRuledOut?.(record.id, found.host)) ===
-        undefined
+      (noRoom(site.state, found.host, record) ?? this.#ports.whyRuledOut(record.id, found.host)) === undefined
     if (
       !isLost &&
       !isUseless &&

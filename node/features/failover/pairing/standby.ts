@@ -250,7 +250,7 @@ export class Standby {
     this.#ledSinceMs = site.heardLeader() === '' ? Infinity : Math.min(this.#ledSinceMs, clock.nowMs())
     if (!this.#ports.isReady()) return
     this.#new.endAbandoned()
-    this.#ports.followTpms?.()
+    this.#ports.followTpms()
     const due = copies.all().flatMap(({ vm }) => {
       const sight = this.#look(vm)
       const isGone = this.#ports.isGone(vm)
@@ -263,7 +263,7 @@ export class Standby {
     const orphans = this.#notes.all().filter(({ vm }) => copies.of(vm) === undefined)
     // The standby's records of missing copies are kept while a disk folder is unmounted. A copy in that folder could
     // not become the VM's disks without the record of its takeover.
-    for (const { vm } of orphans) if (this.#ports.lookUpDisks?.(vm) !== 'unknown') this.#forget(vm)
+    for (const { vm } of orphans) if (this.#ports.lookUpDisks(vm) !== 'unknown') this.#forget(vm)
   }
 
   *#takeDue(due: readonly SiteVm[]): Routine {
