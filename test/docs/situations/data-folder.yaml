@@ -13,5 +13,10 @@ commands:
       lab plug quay
   godwit peer replace --dry-run:
     varies: \d+
+  systemctl start godwit:
+    # The guide on quorum gives these commands.
+    before: |
+      godwit raft recover --group mesh --yes
+      godwit raft recover --group site/harbour --here web --yes
   godwit vm list -c name,host,state:
     before: godwit wait vm/web --for running

@@ -2,9 +2,19 @@ before: godwit vm create mail --image debian-13 --memory 64MiB --site hill
 commands:
   godwit raft list -c group,voters --filter group=mesh,site/harbour:
     varies: quay|heron|mast
+  godwit raft list -c group,level --filter group=mesh,site/harbour:
+    varies: '\d+'
+  godwit vm list -c name,site,state:
+    seconds: 240
+    before: |
+      lab cut hill
+      systemctl restart godwit
+      godwit wait vm/web --for running
   godwit vm stop hill/mail --queue --expires 2d:
     seconds: 240
     before: |
+      lab mend hill
+      lab until 'godwit vm list | grep mail'
       lab until '{ godwit raft list; ssh heron godwit raft list; } | grep site/hill'
       lab cut hill
       lab until 'godwit status | grep "is cut off"'

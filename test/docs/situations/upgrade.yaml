@@ -2,8 +2,6 @@ hosts: [quay]
 commands:
   apt install ./godwit_*_amd64.deb:
     lacks: the Debian package; test/drills/packages/packages.test.ts installs it
-  godwit raft list -c group,level:
-    varies: '\d+'
   godwit peer list -c name,state,version:
     varies: '\d+\.\d+\.\S+'
   godwit peer restart -- sh -c 'INSTALL && systemctl restart godwit':
