@@ -82,10 +82,11 @@ export const BACKUP_SCHEDULE = {
   'backup.tend'(context, { params: { name: vm, rule } }) {
     // This call throws on a peer without backup support, before anything is queued.
     repositoryAt(context, rule.to)
-    const { newestMs, ...whys } = context.backupTurns.request(vm, rule)
+    const answer = context.backupTurns.request(vm, rule)
     context.loops.wake(SCHEDULED_BACKUPS.name)
     // A host that has just restarted lacks the findings, and would count a backup that they speak against.
-    return speakAgainst(context.findings.of(vm), rule.to) ? whys : { ...whys, newestMs }
+    const { newestMs: _, ...whys } = answer
+    return speakAgainst(context.findings.of(vm), rule.to) ? whys : answer
   },
 
   *'backup.exists'(context, { params: { name: vm, rule } }) {
