@@ -104,7 +104,7 @@ test('a bug at either end of a move that has not touched its guest ends only the
   const window = { from: hour * 60, until: hour * 60 + 30 }
   for (const plantBug of [
     () => plant(node.context.vms.moving, 'noteOf'),
-    () => plant((kiosk.node as Node).context.vms.moving, 'arrivalOf'),
+    () => plant((kiosk.node as Node).context.vms.moving, 'arrived'),
   ]) {
     const { job } = must(ask('vm.move', { name: 'till', to: 'kiosk', window })) as { job: string }
     pass(5_000)
