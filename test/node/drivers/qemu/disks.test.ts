@@ -69,6 +69,9 @@ async function imagesIn(folder: string, stores: Stores): Promise<{ image: string
 
 const MERGE_SIZES = { ...mergeSizesOf(), afterBytes: MIB }
 
+/** All tests of this file start their worker threads and programs at once, so one call may wait for all the others. */
+const SHARED_MS = 90_000
+
 type Setup = { folder: string; stores: FileStores; image: string; partial: string }
 
 async function openOn({ folder, stores, image, partial }: Setup): Promise<Opened> {
@@ -80,7 +83,7 @@ async function openOn({ folder, stores, image, partial }: Setup): Promise<Opened
     ...stores,
     image,
     partial,
-    until: realUntil,
+    until: (condition, ms) => realUntil(condition, Math.max(ms, SHARED_MS)),
     write: async (_vm, { path }, byte) =>
       void execFileSync('qemu-io', ['-f', 'qcow2', '-c', `write -q -P ${byte} 256k 256k`, path]),
     async writeMuch(vm, byte) {
