@@ -170,11 +170,13 @@ class Revisions {
     const images = [located.file, ...Object.values(revision.images)]
     upload.images = images.map(({ image }) => image)
     const wanted = { images, holders: this.holders(located) }
-    const download = cancellable(signal, (done) =>
-      this.#context.pull(wanted, ({ doneBytes }) => (upload.doneBytes = doneBytes), done),
-    )
+    const download = (): Routine<unknown> =>
+      cancellable(signal, (done) =>
+        this.#context.pull(wanted, ({ doneBytes }) => (upload.doneBytes = doneBytes), done),
+      )
     const isRelease = isOfHosts(revision) && images.length > 1
-    yield* isRelease && !isOwn ? withInstalledChunks(this.#context, download) : download
+    if (isRelease && !isOwn) yield* withInstalledChunks(this.#context, download())
+    else yield* download()
     return true
   }
 
