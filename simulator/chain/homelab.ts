@@ -64,13 +64,15 @@ export async function loseHomelab(chain: Chain): Promise<void> {
 
   for (let round = 0; round < ROUNDS_MAX; round++) {
     await terminals.sleep(SETTLE_MS)
-    // The advice names one site at a time, and VMs of another site may have been recovered earlier in the week.
+    // VMs of another site may have been recovered earlier in the week. The advice then names that site's command first.
     const advice = (await chain.problemsAt(hostAt(left))).find(({ next }) =>
       next.join(' ').startsWith('godwit site return '),
     )
     if (advice === undefined && round > 0) break
     // The command also moves VMs that left earlier in the week, and may refuse those. The plot's own VMs are checked below.
     if (advice !== undefined) await type(left, advice.next.slice(1).join(' '), REFUSALS)
+    if (advice?.does.split('do the same for')[1]?.includes(lost))
+      await type(left, `site return ${lost}`, REFUSALS)
   }
   // The record of the recovery behind the cut has gone with that side's log, so `site return` does not know that VM.
   if (isCut) {

@@ -38,9 +38,12 @@ export function recoveredText(vms: readonly RecoveredVm[]): string {
   return `${how}: ${listed(losses)}${more}. ${old} Nothing moves back by itself.`
 }
 
-/** Advises the way back once the old site answers. The VMs are that site's own data, even if it is limited. */
+/**
+ * Advises the way back once the old site answers. The VMs are that site's own data, even if it is limited. Further such
+ * sites are named too, because the return of the first may be refused for good.
+ */
 export function forRecovered(vms: Cases<RecoveredVm>, { sites }: Known): Remedy {
-  const site = vms.find((vm) => isBack(vm) && vm.isAway)?.from
+  const [site, ...others] = new Set(vms.filter((vm) => isBack(vm) && vm.isAway).map(({ from }) => from))
   if (site === undefined) {
     const [{ name, to }] = vms
     return {
@@ -48,9 +51,13 @@ export function forRecovered(vms: Cases<RecoveredVm>, { sites }: Known): Remedy 
       does: 'see its points, also those that the old site has kept',
     }
   }
-  const isLimited = sites.some(({ limited, name }) => name === site && limited !== undefined)
+  const isLimited = (each: string): boolean =>
+    sites.some(({ limited, name }) => name === each && limited !== undefined)
+  const ifYours = (...named: string[]): string =>
+    named.some(isLimited) ? ', if you know that its hosts are still yours' : ''
+  const likewise = others.length === 0 ? '' : `; do the same for ${listed(others)}${ifYours(...others)}`
   return {
     next: ['godwit', 'site', 'return', site],
-    does: `move the VMs of ${site} back${isLimited ? ', if you know that its hosts are still yours' : ''}`,
+    does: `move the VMs of ${site} back${ifYours(site)}${likewise}`,
   }
 }
