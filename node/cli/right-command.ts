@@ -3,6 +3,7 @@
  *
  *   vm restore     the VM's host does not answer, or the VM was deleted    vm failover
  *                  only a backup has what was asked for                    vm restore --from
+ *   ... --from     the VM's site is silent, and other hosts have points    vm failover
  *   vm failover    the VM's host answers                                   vm restore
  *                  only a backup has what was asked for                    vm restore --from
  *                  the name is that of a site or a host                    site recover, vm failover --host
@@ -58,6 +59,12 @@ export const afterRestore: Adviser = async (session, failure, name) => {
     return `${failover()}, because only its recovery points are left`
   return fromBackup(session, name)
 }
+
+/** The original advice leads to --force, which would restore a backup although a replica may be newer. */
+export const afterBackupRestore: Adviser = async (session, failure, name) =>
+  failure.code === 'VM_UNKNOWN' && (await hasPoints(session, name))
+    ? `${line('vm', 'failover', name, '--dry-run')}, because another host has a recovery point that may be newer than the backup; or ${failure.next}`
+    : undefined
 
 export const afterFailover: Adviser = async (session, failure, name) => {
   if (failure.code === 'HOST_ALIVE' && typed(session, 'at', 'point').length > 0)

@@ -114,6 +114,7 @@ test('a lost site needs site recover, and the replica of a deleted VM a failover
         (await run(`vm points hill/${name} -c holders`)).includes(AT),
       )
     }
+    await run('vm backup hill/far --to /nas --plain')
     await run('vm delete hill/gone --yes')
     await stage.linger()
     await run(
@@ -121,5 +122,6 @@ test('a lost site needs site recover, and the replica of a deleted VM a failover
     )
     await lose(...stage.cluster.hostsOf('hill').map(({ terms }) => terms.name))
     await run(await advises('vm restore hill/far --at 1s --yes', 5, 'vm failover hill/far --at 1s --dry-run'))
+    await advises('vm restore hill/far --from /nas --yes', 4, 'vm failover hill/far --dry-run')
     await run(await advises('vm failover hill --force --yes', 8, 'site recover hill --to harbour --dry-run'))
   }))

@@ -8,7 +8,7 @@ import type { Session } from '../../session.ts'
 import { localTime, momentOf } from '../../input/times.ts'
 import { showOrWatch } from '../../output/watch.ts'
 import { follow } from '../../waits/job.ts'
-import { afterRestore, withAdvice } from '../../right-command.ts'
+import { afterBackupRestore, afterRestore, withAdvice } from '../../right-command.ts'
 import { VM } from '../arguments.ts'
 import { ACCESS, openRepository, placeOf, WHERE } from '../backup-access.ts'
 import { DETACH, finish, runJob } from '../job.ts'
@@ -171,8 +171,9 @@ export async function restoreBackup(session: Session, path: string): Promise<num
   // memory out, because the peer's job does none of that.
   const mayAsk = !session.has('yes') && order.as === undefined
   const needsCommand = mayAsk || keyFileOf(session) !== undefined || session.values['memory'] === false
-  if (!needsCommand) return finishRecovery(session, (await session.get('backup.recover', order)).job)
-  const { job } = await session.get('backup.restore', order)
+  const started = session.get(needsCommand ? 'backup.restore' : 'backup.recover', order)
+  const { job } = await withAdvice(session, started, afterBackupRestore, order.name)
+  if (!needsCommand) return finishRecovery(session, job)
   const end = await follow(session, job, { needsCommand: false })
   if ('exit' in end) return end.exit
   const { of: vm, point } = end.job.result
