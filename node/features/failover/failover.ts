@@ -10,7 +10,7 @@
  * Invariant: the old grant ends only by an entry in the log of its site or of the mesh. Nothing on the lost host is
  * deleted.
  */
-import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import type { Copy } from '../../drivers/pairing.ts'
@@ -21,7 +21,7 @@ import { ask } from '../../toolkit/ask.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
-import { uniqueNameOf } from '../../toolkit/lookup.ts'
+import { findPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { claimMachine } from '../../toolkit/machine-claims.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { cancelForLostSource } from '../vms/lost-source.ts'
@@ -46,8 +46,13 @@ export const FAILOVER = {
   *'vm.failover'(context, { params }) {
     const plan = yield* planFailover(context, params)
     const { as, host, leavesSite, mode, name, point, recoversAt, site, start, toId } = plan
-    if (mode === 'takeover' && !params.force)
-      refuse({ code: 'FAILOVER_UNSAFE', vm: `${site}/${name}`, host: host || 'its host' })
+    if (mode === 'takeover' && !params.force) {
+      const vm = `${site}/${name}`
+      // Without a majority --force would be refused too, so the advice must not name it.
+      if (plan.lacksMajority === true)
+        refuse({ code: 'FAILOVER_NO_MAJORITY', vm, site, to: must(findPeer(context, toId)).site })
+      refuse({ code: 'FAILOVER_UNSAFE', vm, host: host || 'its host' })
+    }
     if (recoversAt !== undefined)
       yield* ask(context, recoversAt, 'failover.recover', { name: point.vm }, { timeoutMs: SETTLE_MS })
     const order = {

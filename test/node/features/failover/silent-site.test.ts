@@ -73,6 +73,7 @@ test("without the mesh's majority the refusal names both ways on, and each of th
     refused.ok ? '' : (nextStep(refused.failure) ?? ''),
     /godwit site recover aa --to bb --force --recover-mesh.*godwit vm failover aa\/web --as NAME/,
   )
+  t.deepEqual(mesh.typed('bb-1', 'vm.failover', { ...FORCED, force: false }), refused)
   t.deepEqual(mesh.guests(), [])
   t.like(mesh.done('bb-1', 'vm.failover', { name: 'aa/db', as: 'db2' }), { fork: 'bb/db2' })
   must(mesh.typed('bb-1', 'site.recover.mesh', { name: 'aa', to: 'bb' }))
