@@ -203,12 +203,12 @@ const leftBehind = ({ name, why }: VmRecovery): RecoveryResult => ({
   tookMs: null,
 })
 
-/** @param isHeard Whether the loss is counted until the site was last heard, and not until now. */
+/** @param isHeard Whether the loss is counted until the site was last heard, which is known only to some seconds. */
 function explained({ as, lostMs, name, point, start, state, to, why }: VmRecovery, isHeard: boolean): string {
   if (state === 'recovered') return `${name} is on ${to} already`
   if (state === 'impossible' || point === null) return `${name} cannot come back: ${why}`
   const how = `on ${to}${as === name ? '' : ` as ${as}`}${start ? '' : ', stopped'}`
-  const known = lostMs ? `, at ${isHeard ? 'least' : 'most'} ${humanDuration(lostMs)}` : ''
+  const known = lostMs ? `, ${isHeard ? 'about' : 'at most'} ${humanDuration(lostMs)}` : ''
   return `${name} comes back ${how}, as it was at ${localTime(point.at)}; it loses all later writes${known}`
 }
 
