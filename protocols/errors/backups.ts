@@ -22,7 +22,8 @@ export const BACKUP_ERRORS = {
     exit: 3,
     say: (f) =>
       `the backups in ${f.place} are encrypted, ${f.isWrong ? 'with another key' : 'and this peer lacks their key'}`,
-    next: (f) => `add --key-file; godwit backup key ${f.place} prints the key on a peer that has it`,
+    next: (f) =>
+      `${f.isWrong ? 'name their own key with' : 'add'} --key-file; godwit backup key ${f.place} prints the key on a peer that has it`,
   }),
   BACKUP_DAMAGED: row<{ place: string; why: string }>({
     retry: false,

@@ -271,7 +271,7 @@ export function forBackup(vm: VmView, known: Known): Remedy {
         next: ['godwit', 'backup', 'drill', to, placeOf(vm)],
         does: 'repeat the drill, once the cause is mended',
       }
-    : { on, next: vmCommand('backup', [vm], '--to', to), does: 'write one now, after which the rule goes on' }
+    : { on, next: vmCommand('backup', [vm], '--to', to), does: 'write one now, once the cause is mended' }
 }
 
 export function forTaken(vm: TakenVm, known: Known): Remedy {
