@@ -26,9 +26,7 @@ export const DAILY: readonly (readonly [command: string, does: string])[] = [
   ['vm stop', 'Shut down a VM'],
   ['vm snapshot', 'Save the state of a VM, and go back to it'],
   ['vm move', 'Move a VM to another host or site'],
-  ['vm backup', 'Write a backup to a folder or a bucket'],
-  ['vm restore', 'Take a VM back in time, also from a backup'],
-  ['vm failover', 'Start a VM elsewhere when its host is lost'],
+  ['vm restore', 'Restore a snapshot or backup; vm failover is for a lost host'],
   ['events', 'Show what happened, and why'],
 ]
 
