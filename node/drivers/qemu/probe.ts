@@ -10,6 +10,7 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { failureOf } from '../../../protocols/errors.ts'
 import { writeWhole } from '../../../storage/files/system/durable.ts'
+import { BASE_MODEL } from '../../vm/cpu-levels.ts'
 import { arm64Cpu, machineOf, QEMU_MIN } from './command-line.ts'
 import { readJson } from '../common/host-files.ts'
 import type { Accelerator } from './machine.ts'
@@ -34,6 +35,8 @@ const TCG_MS = 20_000
 const KVM_SLOWER_MAX = 4
 const KVM_MS_MIN = 1_000
 const VERSION_MS = 10_000
+/** Guests are started with `enforce` too, so a KVM that lacks features of the least CPU would start none of them. */
+const X86_CPU = `${BASE_MODEL},enforce`
 
 /** The content of the cache file. Only `kvm` is accepted, because earlier releases also cached other results. */
 const cacheSchema = z.object({ boot: z.string(), version: z.string(), driver: z.literal('kvm') })
@@ -132,7 +135,7 @@ async function bootTime(
     ['-nodefaults', '-no-user-config', '-display', 'none'],
     arch === 'arm64'
       ? ['-cpu', arm64Cpu(accelerator), '-bios', disk]
-      : ['-cpu', 'qemu64', '-drive', `file=${disk},format=raw,if=virtio`],
+      : ['-cpu', X86_CPU, '-drive', `file=${disk},format=raw,if=virtio`],
     ['-chardev', 'stdio,id=serial0,signal=off', '-serial', 'chardev:serial0'],
   ]
   const began = performance.now()

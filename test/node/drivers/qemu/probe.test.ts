@@ -72,6 +72,13 @@ test.serial('only KVM is cached, until a reboot or another QEMU', async (t) => {
   }
 })
 
+test.serial('a quick KVM is not used if it lacks features of the least CPU that guests get', async (t) => {
+  const folder = await folderOf(t)
+  const lesser = `case "$*" in *accel=kvm*enforce*) echo lacks features >&2; exit 1;; *accel=kvm*) echo '!'; exit;; esac`
+  useStandIn(t, folder, lesser)
+  t.like(await probe(join(folder, 'probe.json')), { accelerator: 'tcg' })
+})
+
 test.serial(
   'opening the hypervisor does not wait for the probe, and an aborted probe is not cached',
   async (t) => {
