@@ -1,4 +1,4 @@
-/** One armed VM with its host, its standby and a third voter, and the steps of which plots are made. */
+/** Sets up one armed VM with its host, its standby and a third voter, and defines the steps of the plots. */
 import { poll, type Routine, sleep, suspend, waitFor } from '../../../node/base/routine.ts'
 import type { Answer, Method } from '../../../node/rpc/operations.ts'
 import type { SiteVm } from '../../../node/state/site.ts'
