@@ -6,15 +6,22 @@
  *   moving from this site to another    its mark, no VM, or no guest    its new site, if the mesh's log has the take by now
  *   created or renamed at another site  no VM                           the site that knows the name; one peer of each is asked
  *
+ * A digest may be minutes old, and a name may have passed to another VM since. So a name that was found in a digest is
+ * first confirmed by its site.
+ *
  * Invariant: a peer repeats a command once at most, and only where the first try has not reached the VM.
  */
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { must, refuse } from '../../protocols/outcome.ts'
-import { attempt, poll, type Routine, spawn } from '../base/routine.ts'
+import { attempt, poll, type Routine, spawn, within } from '../base/routine.ts'
 import type { Call, FoundVm } from '../rpc/call.ts'
+import { exactKindOf } from '../rpc/exact-names.ts'
+import type { Answer } from '../rpc/operations.ts'
+import { askSite } from '../toolkit/ask-site.ts'
+import { withParams } from '../toolkit/forwarding.ts'
 import { withHintSites } from '../toolkit/hints.ts'
 import { catchUp } from '../toolkit/logs.ts'
-import { findVm, takenVms } from '../toolkit/lookup.ts'
+import { connectedOf, findVm, splitName, takenVms } from '../toolkit/lookup.ts'
 import { requireVm, SEARCH_MS, searchVm } from '../toolkit/resolver.ts'
 import type { Context } from '../features/context.ts'
 
@@ -26,9 +33,36 @@ export function* followVm<C extends Named>(context: Context, call: C, run: Run<C
   // The operation runs even if the VM is not found here, because only the operation can find a VM that is arriving or
   // has only recovery points left.
   if (!findVm(context, call.params.name).ok) return yield* runOrRepeat(context, call, undefined, run)
-  const vm = yield* requireVm(context, call.params.name)
-  const outcome = yield* attempt(runOrRepeat(context, call, vm, run))
+  const known = yield* requireVm(context, call.params.name)
+  const vm = yield* presentOwner(context, call, known)
+  const meant =
+    vm.id === known.id ? call : { ...withParams<Named['params']>(call, { name: vm.id }), found: vm }
+  const outcome = yield* attempt(runOrRepeat(context, meant as C, vm, run))
   return must(call.hops > 0 ? outcome : withHintSites(context, outcome, vm))
+}
+
+/**
+ * Returns the VM that has the typed name now. If its site does not answer, a request that may destroy something is
+ * refused, and any other request takes the VM that this peer knows.
+ */
+function* presentOwner(context: Context, { method, params }: Named, known: FoundVm): Routine<FoundVm> {
+  const { name, site, siteId } = known
+  const isToConfirm = siteId !== context.config.identity.site && splitName(params.name).name === name
+  if (!isToConfirm || connectedOf(context, siteId).length === 0) return known
+  const isExact = exactKindOf(method, params) !== undefined
+  function* askFor(word: string): Routine<Answer<'vm.find'> | undefined> {
+    const asking = () => askSite(context, { id: siteId, name: site }, 'vm.find', { name: word })
+    if (isExact) return yield* asking()
+    const outcome = yield* within(SEARCH_MS, attempt(asking()))
+    return outcome?.ok === true ? outcome.value : undefined
+  }
+  const byName = yield* askFor(name)
+  if (byName === undefined) return known
+  if (byName.vm?.name === name) return { ...known, id: byName.vm.id, host: byName.vm.host }
+  // A VM that the site lacks is arriving, has left or is deleted. The operation finds out which.
+  if ((yield* askFor(known.id))?.vm === undefined) return known
+  const resolution = yield* searchVm(context, params.name)
+  return resolution.kind === 'found' ? resolution.vm : refuse(resolution.failure)
 }
 
 function* runOrRepeat<C extends Named>(

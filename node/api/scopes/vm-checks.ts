@@ -14,7 +14,7 @@ import { networkNamed } from '../../state/networks.ts'
 import { projectOf } from '../../state/access/projects.ts'
 import { covers } from '../../state/access/rights.ts'
 import { askHere } from '../../toolkit/ask.ts'
-import { find, findTarget } from '../../toolkit/lookup.ts'
+import { find, findTarget, fullNameOf, splitName } from '../../toolkit/lookup.ts'
 import { changeSpec } from '../../vm/spec/changed-spec.ts'
 import { copiedSpec } from '../../vm/spec/copied-spec.ts'
 import { specChangesFor } from '../../vm/protection/rule-changes.ts'
@@ -47,7 +47,11 @@ export const vmsOf = (request: Request): VmView[] =>
 function* lookUpVm(request: Request<Named>): Routine<Outcome<Answer<'vm.show'>>> {
   const { context, params } = request
   const own = find('vm', params.name, vmsOf(request), context.config.identity.siteName)
-  if (own.ok || own.failure.code === 'AMBIGUOUS') params.name = must(own).id
+  if (own.ok || own.failure.code === 'AMBIGUOUS') {
+    const known = must(own)
+    // A name stays a name, because it may have passed to another VM of that site.
+    params.name = splitName(params.name).name === known.name ? fullNameOf(known) : known.id
+  }
   const shown = yield* attempt(askHere(context, 'vm.show', { name: params.name }))
   if (shown.ok) {
     demand(request, { project: ownerOf(shown.value.spec), site: shown.value.vm.site })

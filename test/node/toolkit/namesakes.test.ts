@@ -91,6 +91,21 @@ test.serial(
 )
 
 test.serial(
+  'a command means the VM that has the name now, also before this site has heard of a change',
+  withTills(async (t, { json, run, running, stage }) => {
+    await run('vm create new --image guest --site hill')
+    await stage.linger()
+    await run('vm rename till old', 0, 'hill-1')
+    await run('vm delete hill/till --yes', 8)
+    await run('vm rename new till', 0, 'hill-1')
+    t.is((await json<{ vm: VmView }>('vm show hill/till')).vm.name, 'till')
+    await run('vm delete hill/till --yes')
+    t.is((await json<{ vm: VmView }>('vm show hill/old')).vm.name, 'old')
+    t.is(running().length, 2)
+  }),
+)
+
+test.serial(
   'the name that a VM had at another site does not mean it at its new one',
   withTills(async (t, { restores, run, stage }) => {
     await run('vm create db --image guest')
