@@ -19,7 +19,7 @@ type SiteMoves = Answer<'site.return'>
 
 /** The timeout for the forecast of one move, which reads the VM's disks. */
 const FORECAST_MS = 60_000
-/** How long this peer may take to learn of a move that has just ended. */
+/** How long this peer may take to learn of a move that has just begun or ended. */
 const LAG_MS = 10_000
 
 const OPTIONS: readonly OptionRow[] = [
@@ -124,12 +124,25 @@ async function moveAll(session: Session, { ask, done, none, where }: Batch): Pro
     return 0
   }
   const isDetached = session.has('detach')
-  if (job !== undefined && isDetached) return showStarted(session, { job })
+  if (job !== undefined && isDetached && !(await isRefusedWhole(session, job)))
+    return showStarted(session, { job })
   const exit = await followMoves(session, job ?? { ...moves, isEager: isDetached }, session.timeoutMs)
   if (isDetached || exit === INTERRUPTED) return exit
   const isDone = exit === 0 && (await isNoneLeft(session, ask))
   session.conclude(isDone ? done : `not all VMs have moved ${where}; repeat the command for the rest`)
   return isDone ? 0 : exit || PARTIAL
+}
+
+/** Waits until the job has begun a move or has to wait for a peer. Returns true if each move was refused instead. */
+async function isRefusedWhole(session: Session, job: string): Promise<boolean> {
+  const wait = new Wait(session, LAG_MS)
+  do {
+    const shown = await session.get('job.show', { name: job }, START_MS).catch(() => undefined)
+    const steps = shown?.steps ?? []
+    if (shown?.waitsFor || steps.some(({ state }) => state === 'done' || state === 'running')) return false
+    if (shown?.state === 'failed') return steps.every((step) => step.job === '')
+  } while (await wait.again())
+  return false
 }
 
 /** Checks that no VM is left to move. The moves were chosen from a list that may be stale, and a VM may be new. */

@@ -279,6 +279,14 @@ long('a limited site is evacuated, and the move warns that its replicas wait', a
   t.deepEqual([mesh.whereRuns(id), mesh.holders(id)], [['cc-1'], ['bb-1']])
 })
 
+test('a detached evacuation whose moves are all refused ends as its dry run says', async (t) => {
+  const mesh = new Sites()
+  mesh.add('web', { policy: 'pinned' })
+  mesh.run(5_000)
+  t.regex(await mesh.type('site evacuate aa --to bb --detach --dry-run', 'bb-1', 4), /pinned/)
+  t.regex(await mesh.type('site evacuate aa --to bb --detach', 'bb-1', 4), /pinned/)
+})
+
 long('a repeated evacuation joins its job, and a killed host goes on under the new name', async (t) => {
   const mesh = new Sites()
   const ids = [mesh.add('db'), mesh.add('app', { dependsOn: ['db'] })]
