@@ -101,6 +101,7 @@ export const SITE_FAILOVER = 45
 export const BASELINE_LEVEL = 45
 export const SAFE_DEFAULTS = 46
 export const SIGNS_OF_LIFE = 47
+export const PROTECTED_SITES = 48
 
 /**
  * The baseline and all later features, in the order of their levels. The comment in a row names the commands and fields that
@@ -127,6 +128,11 @@ export const FEATURES: readonly Feature[] = [
     name: 'signs of life',
     // This level adds: field `sign` of a fleet's member; `expendable` in a spec.
     until: 'a rollout goes on although the new guest gives no sign of life; `--expendable` is refused',
+  },
+  {
+    level: PROTECTED_SITES,
+    name: 'protected sites',
+    until: 'the rules of level 47 apply',
   },
 ]
 
