@@ -143,6 +143,8 @@ export const DOWNLOADS_BYTES_MAX = 4 * DOWNLOAD_BYTES_MAX
  * Further downloads wait (migration/swarm/download-queue.ts).
  */
 export const DOWNLOADS_MAX = 6
+/** The most downloads for backups. Each takes a site's line for long, so the bound allows for dozens of slow sites. */
+export const BACKUP_DOWNLOADS_MAX = 64
 /** The most downloads that wait on one peer. Further downloads are refused. */
 export const DOWNLOADS_QUEUED_MAX = 2_048
 /** The size of the parts in which a manifest is sent. A part takes a tenth of a second at 20 Mbit/s. */

@@ -3,19 +3,21 @@
  * first replicas of VMs, which may take days, hold up neither later replicas nor moves. Within a lane one slow source
  * cannot take all slots, and the source with the fewest running downloads goes first.
  */
-import { DOWNLOADS_MAX } from '../../protocols/limits.ts'
+import { BACKUP_DOWNLOADS_MAX, DOWNLOADS_MAX } from '../../protocols/limits.ts'
 import type { DownloadRequest } from './download-requests.ts'
 
 export type Queued = Pick<DownloadRequest, 'isUrgent' | 'lane' | 'only' | 'reader' | 'sources'>
 
 /**
- * The most concurrent downloads in each lane (first copies, replicas, and all others), in total and from one source.
+ * The most concurrent downloads in each lane (first copies, replicas, backups, and all others), in total and from one source.
  * Downloads from one source share its link, so more of them would only make each finish later. VM starts and moves time
- * out when nothing arrives for long, so they run side by side instead of waiting.
+ * out when nothing arrives for long, so they run side by side instead of waiting. The schedules of backups limit each site
+ * themselves (node/features/backups/backup-turns.ts).
  */
 const SLOTS = {
   'first-copy': { all: DOWNLOADS_MAX, perSource: 2 },
   replica: { all: DOWNLOADS_MAX, perSource: 3 },
+  backup: { all: BACKUP_DOWNLOADS_MAX, perSource: Infinity },
   other: { all: 4 * DOWNLOADS_MAX, perSource: Infinity },
 }
 

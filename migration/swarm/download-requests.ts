@@ -41,7 +41,7 @@ export type DownloadRequest = {
   /** The traffic category under which the download's bytes are counted. The default is images. */
   readonly purpose?: 'replicas' | 'moves' | undefined
   /** The lane of the queue in which the download waits (download-queue.ts). The default is the lane of moves and pulls. */
-  readonly lane?: 'first-copy' | 'replica' | undefined
+  readonly lane?: 'first-copy' | 'replica' | 'backup' | undefined
   /** If set, the download fetches only the manifest, and does not publish this peer as a provider. */
   readonly only?: 'manifest'
   /**

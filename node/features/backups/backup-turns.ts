@@ -2,10 +2,14 @@
  * Tracks the state of scheduled backups (node/features/backups/schedule.ts). As a VM's host, this peer remembers when
  * it requested each backup, and the answer. As the writer of a repository (a "place"), it queues the work for each VM
  * (a "turn"). All of this state is in memory, and is rebuilt after a restart.
+ *
+ * A turn spends most of its time on the line of its VM's site, so each site has its own slots. First backups, which may
+ * take days, have other slots than later backups. The repository is shared only while it is in use (repository-slots.ts).
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
+import { BACKUP_DOWNLOADS_MAX } from '../../../protocols/limits.ts'
 import type { Done, Outcome } from '../../../protocols/outcome.ts'
 import { type Backups, silentPlace } from '../../../storage/backup/backups.ts'
 import type { Events } from '../../base/events/event-log.ts'
@@ -50,6 +54,8 @@ type Turn = {
   drillWhy: string
   /** The time of the newest backup that the repository had at the last look. */
   newestMs?: number | undefined
+  /** Whether the repository had no backup of the VM at the last look. */
+  isFirst: boolean
   /** The backup rule, as JSON, from which `notBeforeMs` was computed. It is empty until the first run has ended. */
   rule: string
   notBeforeMs: number
@@ -59,6 +65,8 @@ type Turn = {
 
 export type DueTurn = {
   readonly vm: VmId
+  /** The id of the VM's site. */
+  readonly site: string
   readonly rule: BackupRule
   readonly turn: Turn
   readonly sinceMs: number
@@ -87,10 +95,11 @@ const LOOK_MS = 3_600_000
 const SWEEP_MS = 6 * 3_600_000
 /** The most pairs of VM and repository that are tracked. Hosts of other sites request backups here too. */
 const TURNS_MAX = 10_000
-/** The most scheduled backups that run at once for one repository. Each backup holds three packs in memory. */
-const AT_ONCE = 2
-/** The most repositories that are written at once, since each needs a process. Hung repositories do not count. */
-const PLACES_AT_ONCE = 4
+/**
+ * The most first backups that run at once, and the most later ones. `ofSite` counts those of one site to one repository,
+ * which share a line. Once `crowd` backups run, only sites without one may begin, so that a few slow sites cannot take `all`.
+ */
+const AT_ONCE = { ofSite: 2, crowd: 12, all: BACKUP_DOWNLOADS_MAX / 2 }
 /**
  * How late the repeated backup request of a VM's host may arrive, as over a slow link, before its backup loses its
  * position in the queue.
@@ -203,6 +212,7 @@ export class BackupTurns {
     const fresh = {
       why: '',
       drillWhy: '',
+      isFirst: false,
       rule: '',
       notBeforeMs: this.#clock.nowMs(),
       drillNotBeforeMs: 0,
@@ -219,7 +229,7 @@ export class BackupTurns {
    * Handles the periodic backup request of a VM's host. Queues a backup run for the VM if its repository is due for a
    * check, and returns the failures of earlier runs.
    */
-  request(vm: VmId, rule: BackupRule): Answer {
+  request(vm: VmId, rule: BackupRule, site: string): Answer {
     const { drill, every, to } = rule
     const nowMs = this.#clock.nowMs()
     const turn = this.#turnOf(vm, to)
@@ -227,7 +237,7 @@ export class BackupTurns {
     const { isRunning = false, sinceMs = nowMs } = this.#queue.get(key) ?? {}
     const expiresMs = nowMs + askMsOf(rule) + LATE_MS
     if (this.#queue.has(key) || JSON.stringify(rule) !== turn.rule || nowMs >= turn.notBeforeMs)
-      this.#queue.set(key, { vm, rule, turn, sinceMs, expiresMs, isRunning })
+      this.#queue.set(key, { vm, site, rule, turn, sinceMs, expiresMs, isRunning })
     const isStarved = !isRunning && nowMs - sinceMs > msOf(every)
     const isLate = isStarved || nowMs - turn.notBeforeMs > Math.max(LOOK_MS, msOf(every))
     const whyLate = isLate ? `a backup to ${to} has been due for more than ${every}, and has not ended` : ''
@@ -263,17 +273,19 @@ export class BackupTurns {
   admitted(): string[] {
     for (const [key, { expiresMs, isRunning }] of this.#queue)
       if (!isRunning && expiresMs < this.#clock.nowMs()) this.#queue.delete(key)
-    const places = [...Map.groupBy(this.#queue, ([, { rule }]) => rule.to)]
-    const isWorking = ([, turns]: (typeof places)[number]): boolean =>
-      turns.some(([, { isRunning }]) => isRunning)
-    const answering = places.filter(([place]) => !this.#isSilent(place))
-    const chosen = [...answering.filter(isWorking), ...answering.filter((each) => !isWorking(each))]
-    const turns = chosen.slice(0, PLACES_AT_ONCE).flatMap(([, own]) => own.slice(0, AT_ONCE))
-    return turns.map(([key]) => key)
+    const answering = [...this.#queue].filter(([, { rule }]) => !this.#isSilent(rule.to))
+    const kinds = Map.groupBy(answering, ([, { turn }]) => turn.isFirst)
+    return [...kinds.values()].flatMap(withSlots)
   }
 
   begin(key: string): DueTurn {
     return Object.assign(this.#queue.get(key) as DueTurn, { isRunning: true })
+  }
+
+  /** Takes back the slot of a turn that has turned out to be a first backup. The turn keeps its position in the queue. */
+  requeueAsFirst({ rule, turn, vm }: DueTurn): void {
+    turn.isFirst = true
+    Object.assign(this.#queue.get(`${vm} ${rule.to}`) as DueTurn, { isRunning: false })
   }
 
   /**
@@ -287,7 +299,7 @@ export class BackupTurns {
       : Math.min(msOf(rule.every), backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, turn.failures++))
     turn.rule = JSON.stringify(rule)
     turn.notBeforeMs = this.#clock.nowMs() + Math.min(waitMs, LOOK_MS)
-    if (outcome.ok) Object.assign(turn, { why: '', failures: 0 })
+    if (outcome.ok) Object.assign(turn, { why: '', failures: 0, isFirst: false })
     else if (outcome.failure.code !== 'CANCELLED') {
       const { cause, why } = reasonOf(outcome.failure)
       Object.assign(turn, { cause, why: shortened(why, WHY_CHARS_MAX) })
@@ -334,4 +346,20 @@ export class BackupTurns {
   swept(place: string): void {
     this.#sweeps.set(place, { sweptMs: this.#clock.nowMs(), hasWaste: false })
   }
+}
+
+/** Returns the keys of the turns that run, and of the oldest waiting turns for which AT_ONCE leaves room. */
+function withSlots(queue: readonly [string, DueTurn][]): string[] {
+  const keys: string[] = []
+  const counts = new Map<string, number>()
+  const runningFirst = queue.toSorted(([, a], [, b]) => Number(b.isRunning) - Number(a.isRunning))
+  for (const [key, { isRunning, rule, site }] of runningFirst) {
+    const line = `${site} ${rule.to}`
+    const beside = counts.get(line) ?? 0
+    const hasSlot = beside < AT_ONCE.ofSite && keys.length < (beside === 0 ? AT_ONCE.all : AT_ONCE.crowd)
+    if (!isRunning && !hasSlot) continue
+    counts.set(line, beside + 1)
+    keys.push(key)
+  }
+  return keys
 }

@@ -18,7 +18,15 @@ import { requireVm } from '../../toolkit/resolver.ts'
 import { isSameMachine } from '../../vm/twins.ts'
 import { findPoint } from '../points/catalog.ts'
 import type { Order } from '../points/host/capturer.ts'
-import { capturePhase, captureSoon, describePoint, fetchPoint, usePoint } from '../points/point-jobs.ts'
+import {
+  capturePhase,
+  captureSoon,
+  describePoint,
+  fetchPoint,
+  pullPoint,
+  resolvePoint,
+  usePoint,
+} from '../points/point-jobs.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
 import { notingBackup } from './finding-reports.ts'
 import { repositoryAt } from './repository.ts'
@@ -99,7 +107,8 @@ function* captureAtHost(context: Context, job: Job, vm: VmId, freeze: boolean): 
   const made = yield* followCapture(context, job, host, vm, freeze)
   if (made.vm !== vm) refuse({ code: 'FRAME_INVALID', at: 'point', expected: 'one of that VM' })
   const found = { ...made, bytes: 0, role: 'own', holders: [{ peer: host, role: 'own' }] }
-  const point = yield* fetchPoint(context, job, found)
+  const point = yield* resolvePoint(context, job, found)
+  yield* pullPoint(context, job, point, [host], 'backup')
   yield* demandProof(context, host, point)
   if (!points.holdings.has(vm, point.id))
     yield* waitFor((done) => points.holdings.add({ point, role: 'own', keepMs: 0 }, done))

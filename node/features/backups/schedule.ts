@@ -9,11 +9,13 @@
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
+import type { Point } from '../../../protocols/points.ts'
 import { parseTime } from '../../../protocols/rate/schedule.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { positionAfter } from '../../../storage/backup/order.ts'
-import { attempt, attemptIsolated, ownRunner, type Routine, sleep, spawn } from '../../base/routine.ts'
+import { attempt, attemptIsolated, ownRunner, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { homeOf } from '../../state/mesh.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
@@ -28,11 +30,11 @@ import { type DueTurn, msOf } from './backup-turns.ts'
 import { capture, describeBackup, predecessors, write } from './create.ts'
 import { drill } from './drill.ts'
 import { speakAgainst } from './findings.ts'
+import { inSlot } from './repository-slots.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context, Handlers } from './context.ts'
 
 const TICK_MS = 1_000
-const JOB_LOOK_MS = 200
 /**
  * The interval at which the backup repository is checked while a drill (a test restore) runs, or waits for another
  * drill.
@@ -82,7 +84,7 @@ export const BACKUP_SCHEDULE = {
   'backup.tend'(context, { params: { name: vm, rule } }) {
     // This call throws on a peer without backup support, before anything is queued.
     repositoryAt(context, rule.to)
-    const answer = context.backupTurns.request(vm, rule)
+    const answer = context.backupTurns.request(vm, rule, homeOf(context.agreement.mesh.state, vm).site)
     context.loops.wake(SCHEDULED_BACKUPS.name)
     // A host that has just restarted lacks the findings, and would count a backup that they speak against.
     const { newestMs: _, ...whys } = answer
@@ -108,17 +110,22 @@ export const SCHEDULED_BACKUPS: Loop<Context> = {
   *run(context, key) {
     const subject = context.backupTurns.begin(key)
     const outcome = yield* attemptIsolated(tend(context, subject))
-    context.backupTurns.end(subject, outcome)
+    if (outcome.ok && outcome.value === 'first') return context.backupTurns.requeueAsFirst(subject)
+    context.backupTurns.end(subject, outcome as Outcome<number>)
     must(outcome)
   },
 }
 
-/** Makes a backup or starts a drill (a test restore), whichever is due. Returns the time until the next check. */
-function* tend(context: Context, subject: DueTurn): Routine<number> {
+/**
+ * Makes a backup or starts a drill (a test restore), whichever is due. Returns the time until the next check, or `first`
+ * if the turn needs the slot of a first backup.
+ */
+function* tend(context: Context, subject: DueTurn): Routine<number | 'first'> {
   const { rule, turn, vm } = subject
   const repository = repositoryAt(context, rule.to)
-  const { backups } = yield* repository.list(vm)
+  const { backups } = yield* inSlot(context, rule.to, 'read', repository.list(vm))
   turn.newestMs = backups.at(-1)?.point.atMs
+  if (backups.length === 0 && !turn.isFirst) return 'first'
   const last = lastScheduled(backups)
   const backupInMs = dueInMs(context, last?.storedMs, rule)
   if (last === undefined || backupInMs === 0) {
@@ -126,7 +133,7 @@ function* tend(context: Context, subject: DueTurn): Routine<number> {
     return 0
   }
   if (rule.drill === undefined) return backupInMs
-  const lastDrill = yield* repository.lastDrill(vm)
+  const lastDrill = yield* inSlot(context, rule.to, 'read', repository.lastDrill(vm))
   turn.drillWhy = lastDrill?.why ?? turn.drillWhy
   const drillInMs = dueInMs(context, lastDrill?.atMs, { every: rule.drill })
   if (drillInMs === 0) yield* spawn(startDrill(context, subject, last, msOf(rule.drill)))
@@ -146,14 +153,15 @@ function dueInMs(
 
 /** Starts a backup job and waits for its end. Fails if the job fails. */
 function* runBackupJob(context: Context, subject: DueTurn, earlier: readonly Backup[]): Routine {
+  const runner = yield* ownRunner()
   const vm = yield* requireVm(context, subject.vm)
-  const followed = earlier.length > 0 ? earlier : yield* predecessors(context, subject.rule.to, vm)
-  const backup: { end?: Outcome<JobResult> } = {}
-  yield* startVmJob(context, 'backup', vm, (job) =>
-    reportingTo((end) => (backup.end = end), backUp(context, job, subject, followed)),
-  )
-  while (backup.end === undefined) yield* sleep(JOB_LOOK_MS)
-  must(backup.end)
+  const { to } = subject.rule
+  const followed =
+    earlier.length > 0 ? earlier : yield* inSlot(context, to, 'read', predecessors(context, to, vm))
+  yield* waitFor<JobResult>((done) => {
+    const work = (job: Job) => reportingTo(done, backUp(context, job, subject, followed))
+    runner.run(startVmJob(context, 'backup', vm, work), (started) => started.ok || done(started))
+  })
 }
 
 function* backUp(
@@ -162,10 +170,22 @@ function* backUp(
   subject: DueTurn,
   followed: readonly Backup[],
 ): Routine<JobResult> {
-  const earlier = followed.filter(({ point }) => point.vm === subject.vm)
+  const point = yield* capture(context, job, subject.vm)
+  const work = store(context, job, subject, point, followed)
+  return yield* inSlot(context, subject.rule.to, subject.turn.isFirst ? 'first' : 'later', work, job)
+}
+
+/** Writes a scheduled backup, and deletes the backups that it makes expire. */
+function* store(
+  context: Context,
+  job: Job,
+  subject: DueTurn,
+  point: Point,
+  followed: readonly Backup[],
+): Routine<JobResult> {
+  const earlier = followed.filter((each) => each.point.vm === subject.vm)
   const { every, keep = DEFAULT_BACKUP_KEEP, to } = subject.rule
   const schedule = scheduleAfter(earlier, msOf(every), keep, Math.round(context.ports.clock.wallMs()))
-  const point = yield* capture(context, job, subject.vm)
   const made = yield* write(context, job, to, { point, position: positionAfter(followed, point), schedule })
   subject.turn.newestMs = made.point.atMs
   context.findings.record(subject.vm, { kind: 'backup', to })

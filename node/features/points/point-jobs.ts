@@ -2,6 +2,7 @@
  * Provides the steps that the jobs on recovery points share: capturing a point, downloading it, and waiting for a VM to
  * start.
  */
+import type { DownloadRequest } from '../../../migration/swarm/download-requests.ts'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { type DiskWork, hasAdvanced } from '../../../protocols/disk-work.ts'
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
@@ -41,6 +42,7 @@ const WORK_LOOK_MS = 1_000
 const START_MS = 40 * SETTLE_MS
 
 type Named = { readonly id: VmId; readonly name: string }
+type Lane = DownloadRequest['lane']
 
 /**
  * Returns the phase that a capture's job shows. Waiting gets its own phase, because a guest that ignores its power
@@ -159,11 +161,17 @@ function* askUntilResolved(context: Context, job: Job, { params, peer }: Questio
 }
 
 /** Downloads the images of a recovery point. They stay until the job ends. */
-export function* pullPoint(context: Context, job: Job, point: Point, holders: PeerId[]): Routine {
+export function* pullPoint(
+  context: Context,
+  job: Job,
+  point: Point,
+  holders: PeerId[],
+  lane?: Lane,
+): Routine {
   job.endIfCancelled('the download of the recovery point')
   usePoint(context, job, point)
   const images = contentOf(point.disks, point)
-  const pulled = yield* attempt(pullImages(context, job, images, holders))
+  const pulled = yield* attempt(pullImages(context, job, images, holders, lane))
   const failure = pulled.ok ? undefined : pulled.failure
   if (failure?.code === 'NO_SOURCE' && context.retention.damage.images.has(failure.image))
     refuse(damagedPoint(point))
@@ -171,10 +179,16 @@ export function* pullPoint(context: Context, job: Job, point: Point, holders: Pe
 }
 
 /** Downloads images of a recovery point that the caller protects from deletion with `usePoint`. */
-export function* pullImages(context: Context, job: Job, images: DiskState, holders: PeerId[]): Routine {
+export function* pullImages(
+  context: Context,
+  job: Job,
+  images: DiskState,
+  holders: PeerId[],
+  lane?: Lane,
+): Routine {
   yield* cancellable(job.signal, (done) =>
     context.pull(
-      { images, onWait: job.onWait, holders, purpose: 'replicas' },
+      { images, onWait: job.onWait, holders, lane, purpose: 'replicas' },
       (cost) => job.progress({ ...cost, phase: 'pulling' }),
       done,
     ),

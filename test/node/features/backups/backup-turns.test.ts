@@ -9,7 +9,7 @@ const rule = { to: '/mnt/usb', via: 'hill/crane', every: '1m' }
 function busyPeer() {
   const world = new World(1)
   const turns = new BackupTurns({ clock: world.clock(0), events: { record() {} } })
-  const why = (vm: string): string => turns.request(vm, rule).backup
+  const why = (vm: string): string => turns.request(vm, rule, 'shop').backup
   const admitted = () => turns.admitted().map((key) => key[0])
   for (const vm of ['a', 'b']) why(vm)
   const [endFirst] = turns.admitted().map((key) => turns.end.bind(turns, turns.begin(key)))
@@ -49,7 +49,7 @@ test('a failure stands through a restart of the writer, until its next turn has 
   const reported = (writer: BackupTurns): string | undefined => {
     world.run(world.nowMs + 15_000)
     for (const { answered, vm } of host.toAsk([{ vm: 'a', name: 'till', rule }]))
-      answered(ok(writer.request(vm, rule)))
+      answered(ok(writer.request(vm, rule, 'shop')))
     return host.marksOf('a').backupFault?.why
   }
   const earlier = peer()
@@ -67,4 +67,20 @@ test('the writer answers with more of an error than gossip carries', (t) => {
   const error = 'x'.repeat(500)
   endFirst?.(failed({ code: 'USAGE', why: error }))
   t.is(why('a'), error)
+})
+
+test('neither slow sites nor first backups take the slots of others', (t) => {
+  const turns = new BackupTurns({ clock: new World(1).clock(0), events: { record() {} } })
+  const begins = (vm: string, site: string) => {
+    turns.request(vm, rule, site)
+    const key = turns.admitted().find((each) => each.startsWith(`${vm} `))
+    return key === undefined ? undefined : turns.begin(key)
+  }
+  const sites = Array.from({ length: 20 }, (_, at) => `slow${at}`)
+  const begun = sites.map((site) => ['a', 'b', 'c'].filter((vm) => begins(vm + site, site)).length)
+  t.deepEqual(begun, [...Array<number>(6).fill(2), ...Array<number>(14).fill(1)])
+
+  for (const vm of ['first', 'second']) turns.requeueAsFirst(begins(vm, 'fast')!)
+  t.truthy(begins('first', 'fast') && begins('second', 'fast'))
+  t.truthy(begins('later', 'fast'), 'the first backups of its own site leave it a slot')
 })
