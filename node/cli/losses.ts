@@ -2,7 +2,7 @@
  * Finds out what a change of a VM, or of a site's rule, would take away, and asks for confirmation if that is anything.
  * The rule that would be in force comes from a dry run, because only the VM's site knows what the VM inherits.
  */
-import type { Answer } from '../rpc/operations.ts'
+import type { Answer, Params } from '../rpc/operations.ts'
 import { DEFAULT_KEEP, isSynchronous, lifetimeMs } from '../vm/protection/protection.ts'
 import type { IsNear } from '../vm/protection/rule-kinds.ts'
 import { keepOf, keepsAll, lossesOfFailover, lossesOfRule } from '../vm/protection/protection-losses.ts'
@@ -87,16 +87,28 @@ export async function lossesOfChanges(session: Session, shown: Shown, changes: C
   return [...(await lossesOfVmRule(session, shown, after)), ...losses]
 }
 
-/** Confirms a merge patch of the site's rule. */
+/** Confirms a change of a site's rule. A new backup rule is also tried with --yes, before its repository is created. */
 export async function confirmedSiteRule(
   session: Session,
   before: Answer<'site.protect'>,
-  changes: Record<string, unknown> | null,
+  request: Params<'site.protect'>,
 ): Promise<boolean> {
-  if (!needsConsent(session) || (changes !== null && Object.keys(changes).length === 0)) return true
+  const { addBackup, changes, removeBackup } = request
+  const isEdited = changes === null || Object.keys(changes).length > 0 || removeBackup !== undefined
+  if (addBackup === undefined && !(isEdited && needsConsent(session))) return true
   const { merge } = await import('../vm/spec/changed-spec.ts')
-  const tried = await unlessOlder(session.get('site.protect', { changes, dryRun: true }))
-  const after = tried ?? ((merge(before, changes) ?? {}) as Protection)
+  const asked = session.get('site.protect', { ...request, dryRun: true })
+  const after =
+    (await (addBackup ? asked : unlessOlder(asked))) ?? ((merge(before, changes) ?? {}) as Protection)
+  const losses = needsConsent(session) ? await lossesOfSiteRule(session, before, after) : []
+  return confirmedLosses(session, `the rule of site ${before.site}`, losses)
+}
+
+export async function lossesOfSiteRule(
+  session: Session,
+  before: Answer<'site.protect'>,
+  after: Protection,
+): Promise<string[]> {
   const losses = lossesOfRule(before, after, await nearTo(session, before.site, before))
   const keep = keepOf(after)
   // The first retention of a site also holds for points that exist: those of an earlier rule, or of a VM's own schedule.
@@ -106,7 +118,7 @@ export async function confirmedSiteRule(
       const shown = await session.get('vm.show', { name: id })
       if (takesKeepOfSite(shown.spec)) losses.push(...(await lossesOfPoints(session, shown, keep)))
     }
-  return confirmedLosses(session, `the rule of site ${before.site}`, losses)
+  return losses
 }
 
 const takesKeepOfSite = ({ protect }: VmSpec): boolean =>

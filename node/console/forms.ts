@@ -16,6 +16,10 @@ const NARROWER_HINTS: Readonly<Record<string, string>> = {
   'vm backup keep': 'how long backups stay: 7d,4w keeps all for 7 days, and one a week for 4 weeks',
   'vm backup drill': 'how often the newest backup is started as a test, such as 1w; never if this is empty',
   'vm backup at': 'the time of day, such as 02:30, by the clock of the host that writes the backups',
+  'site protect backup':
+    'a folder of this host, such as /mnt/nas/godwit, or a repository that it already uses',
+  'site protect at': 'the time of day of the backups, such as 02:30, by the clock of this host',
+  'site protect drill': "how often each VM's newest backup is started as a test, such as 1w",
   env: 'NAME=value, which every peer may read',
 }
 
@@ -77,7 +81,7 @@ function flagField(name: string, options: readonly OptionRow[]): Field {
     kind: repeat === true ? 'list' : 'text',
     choices,
     otherwise,
-    suggests: suggestionsFor(row),
+    suggests: name === 'backup' ? 'new-repository' : suggestionsFor(row),
   }
 }
 

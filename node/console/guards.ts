@@ -1,6 +1,6 @@
 /**
  * Checks what the console's page asks for. The page may run only the commands and flags of model/actions.ts, and no value
- * may name a file or a variable of the operator's machine.
+ * may name a file or a variable of the operator's machine. Only `site protect` takes a new folder of the peer's host.
  */
 import { z } from 'zod'
 import { CATALOG_NAME } from '../cli/commands/arguments.ts'
@@ -62,7 +62,10 @@ export async function checkOrder(session: Session, { basis, command, values }: O
       if (/^(disk|disk-size|size)$/.test(name) && /\d$/.test(text))
         usage(`--${name}: write a unit, as in ${text.replace(/.*=/, '')}GiB`)
       if (isArgument && /^-./.test(text)) usage(`${name}: it cannot begin with a hyphen`)
-      if (suggests === 'repository') await checkRepository(session, text)
+      // A new bucket is refused, because it would take the credentials of this shell to a place that the page has chosen.
+      const isKnownOnly =
+        suggests === 'repository' || (suggests === 'new-repository' && !text.startsWith('/'))
+      if (isKnownOnly) await checkRepository(session, text)
     }
   }
   if (basis === undefined) return

@@ -13,6 +13,7 @@ import { projectsOf } from '../state/access/projects.ts'
 import { openIn } from '../state/queue.ts'
 import { isWitness } from '../state/site.ts'
 import { hasTwin, justBooted } from '../toolkit/machine-claims.ts'
+import { siteRule } from '../vm/protection/site-rule.ts'
 import type { Feature } from '../toolkit/feature.ts'
 import type { Context } from './context.ts'
 
@@ -41,8 +42,10 @@ export const FEATURES = {
   backups: {
     load: () => import('./backups/feature.ts'),
     answers: ['backup'],
-    isUsed: ({ findings, points, vms }) =>
-      findings.vms().length > 0 || vms.grants().some((grant) => points.ruleOf(grant).backups?.length),
+    isUsed: ({ agreement: { site }, findings, points, vms }) =>
+      findings.vms().length > 0 ||
+      siteRule(site.state.protect).backups !== undefined ||
+      vms.grants().some((grant) => points.ruleOf(grant).backups?.length),
     resumes: ['backup-restore'],
   },
   balance: {

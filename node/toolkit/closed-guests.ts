@@ -11,7 +11,7 @@ import { isOffered, isRelated } from './relations.ts'
 import { homeOf } from '../state/mesh.ts'
 import { siteRule } from '../vm/protection/site-rule.ts'
 import { specOf } from '../vm/spec/stored-spec.ts'
-import { isMethod, OPERATIONS } from '../rpc/operations.ts'
+import { isMethod, OPERATIONS, type Params } from '../rpc/operations.ts'
 import { hasChecks } from '../rpc/roles.ts'
 import { ruleInForce } from '../vm/protection/rule-kinds.ts'
 
@@ -89,6 +89,8 @@ function wayIn(context: Context, from: PeerId, method: string, params: unknown):
       ? 'reading a point'
       : undefined
   if (method === 'backup.capture') return isWriterOf(context, name, from) ? undefined : 'a backup'
+  if (method === 'site.protect')
+    return namesWriter(params as Params<'site.protect'>) ? 'a rule for backups' : undefined
   if (AROUND.has(method)) return method.replace('.', ' ')
   if (hasChecks(params)) return '--check'
   if (method === 'vm.set' && setsChecks(params)) return '--health'
@@ -114,3 +116,7 @@ const setsChecks = (params: unknown): boolean =>
   hasChecks(
     (params as { readonly changes?: { readonly health?: unknown } } | null | undefined)?.changes?.health,
   )
+
+/** Whether a `site.protect` names a writer of backups, which may then read the disks of all guests. */
+const namesWriter = ({ addBackup, changes }: Params<'site.protect'>): boolean =>
+  addBackup !== undefined || Boolean(changes?.['backups'])

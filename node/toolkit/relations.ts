@@ -20,7 +20,15 @@ type Context = Pick<OfPeer, 'agreement' | 'config' | 'memories' | 'observation'>
  * that name such images.
  */
 export const OFFERING: Readonly<Record<'requests' | 'answers', ReadonlySet<string>>> = {
-  requests: new Set(['replica.offer', 'move.cost', 'backup.revive', 'vm.create-here', 'image.pin']),
+  requests: new Set([
+    'replica.offer',
+    'move.cost',
+    'backup.revive',
+    'backup.revive-volume',
+    'backup.tend-volume',
+    'vm.create-here',
+    'image.pin',
+  ]),
   answers: new Set(['point.read', 'backup.capture', 'image.find']),
 }
 

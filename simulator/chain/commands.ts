@@ -403,4 +403,14 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'vm delete memo --yes',
     `vm delete harbour/memo ${OFFICE}/memo --yes`,
   ],
+  [
+    'volume create album --size 1MiB --image base',
+    'site protect --backup /vault --every 30s --plain',
+    'vm create clerk --image base',
+    'vm protect clerk --no-backups --yes',
+    'vm delete clerk --yes',
+    'site protect --backup /vault --off --yes',
+    'volume delete album --yes',
+    'volume restore album --from /vault --plain',
+  ],
 ]

@@ -115,6 +115,7 @@ const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>>
   'no-standby': () => ({ sets: { 'protect.standby': '' }, touches: ofRule() }),
   inherit: () => ({ touches: ofRule() }),
   default: () => ({ touches: /^protect\./ }),
+  'no-backups': () => ({ touches: /^(protect\.|backup )/ }),
   none: () => ({ touches: /^(protect\.|backup )/ }),
   failover: (failover) => ({ sets: { failover } }),
 }

@@ -52,7 +52,9 @@ export type Opening = {
  */
 export type Opened = { readonly key?: string; readonly isFresh: boolean }
 
-export type Order = Pick<Backup, 'position' | 'schedule' | 'site' | 'storedMs'> & { readonly point: Point }
+export type Order = Pick<Backup, 'position' | 'schedule' | 'site' | 'storedMs' | 'volume'> & {
+  readonly point: Point
+}
 
 /** The result of verifying backups: the number of bytes read, and the faults found. */
 export type Verified = {

@@ -33,6 +33,20 @@ const EVACUATION = readScript(`
 70 office-1$ godwit site return office
 `)
 
+/** An errand seldom lasts until the first backup of its free volume is written. */
+const FREE_VOLUME = readScript(`
+20 office-1$ godwit volume create hill/album --size 1MiB --image base
+25 office-1$ godwit site protect --site hill --backup /vault --every 30s --plain
+60 office-1$ godwit volume delete hill/album --yes
+65 office-1$ godwit volume restore hill/album --from /vault --plain
+`)
+
+longSerial("a shop's free volume comes back from the office's backup", async (t) => {
+  const { findings, reached } = await runHere(CHAIN, { ...JOB, script: FREE_VOLUME }, 1)
+  t.deepEqual(findings.map(printFinding), [])
+  t.true(reached.includes('backup.restore-volume'))
+})
+
 /**
  * Returns a script in which a shop's line goes down while a guest that has started early boots. The images are so small
  * that this moment lasts for one round trip, so a run without the fault finds it first.
@@ -63,7 +77,7 @@ longSerial(
     })
     for (const [claim, times] of total.claims) t.true(times > 0, `no seed has tried the claim "${claim}"`)
     const reached: string[] = []
-    for (const script of [LOST_SITE, KEPT_COPY, EVACUATION, await starvation()]) {
+    for (const script of [LOST_SITE, KEPT_COPY, EVACUATION, FREE_VOLUME, await starvation()]) {
       const report = await runHere(CHAIN, { ...JOB, script }, 1)
       t.deepEqual(report.findings.map(printFinding), [])
       reached.push(...report.reached)

@@ -87,6 +87,7 @@ function questions(
       'drill',
       'files',
       'disconnect',
+      'restore-volume',
     ] as const
   ).map((verb) => {
     const params = leastOf(OPERATIONS[`backup.${verb}`].params, {

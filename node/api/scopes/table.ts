@@ -18,6 +18,7 @@ import { fleetNamed } from '../../state/fleets/mesh-fleets.ts'
 import { covers } from '../../state/access/rights.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { askHere } from '../../toolkit/ask.ts'
+import { siteRule as ruleOfSite } from '../../vm/protection/site-rule.ts'
 import { ownQueue, queued } from './queue-checks.ts'
 import {
   type Check,
@@ -102,8 +103,12 @@ const ownScope: Check<Params<'status'>> = (request) => {
 
 /** Checks `site.protect`. Any project may read the site's protection rule, because `vm create --replica` does so. */
 const siteRule: Check<Params<'site.protect'>> = (request) => {
-  const { changes } = request.params
-  if (Object.hasOwn(changes ?? {}, 'backups')) mesh.wholeMesh(request)
+  const { context, params } = request
+  const { addBackup, changes, removeBackup, site } = params
+  const isHere = findSite(context, site).id === context.config.identity.site
+  const mayHaveBackups = !isHere || ruleOfSite(context.agreement.site.state.protect).backups !== undefined
+  const touchesBackups = changes === null ? mayHaveBackups : Object.hasOwn(changes, 'backups')
+  if (touchesBackups || (addBackup ?? removeBackup) !== undefined) mesh.wholeMesh(request)
   else if (!isDeepStrictEqual(changes, {})) mesh.allProjects(request)
 }
 
@@ -223,7 +228,8 @@ export const RULES: readonly Rule[] = [
   atSite(['image.pull'], [namedImage, mesh.thisSite, image.named]),
   atSite(['image.remove'], [mesh.thisSite, image.removed]),
 
-  wholeSite(['site.protect'], [mesh.thisSite, siteRule]),
+  wholeSite(['site.protect'], [mesh.site, siteRule]),
+  wholeSite(['backup.coverage'], [mesh.allProjects, mesh.site]),
   wholeSite(['peer.label', 'peer.drained'], [mesh.allProjects, mesh.peer]),
   wholeSite(['peer.sleep'], [without('step'), mesh.allProjects, mesh.peer]),
   wholeSite(
@@ -257,7 +263,7 @@ export const RULES: readonly Rule[] = [
     [mesh.wholeMesh],
   ),
   wholeMesh(['backup.places', 'backup.disconnect', 'backup.load', 'backup.files'], [mesh.wholeMesh]),
-  wholeMesh(['backup.verify', 'backup.prune', 'backup.drill'], [mesh.wholeMesh]),
+  wholeMesh(['backup.verify', 'backup.prune', 'backup.drill', 'backup.restore-volume'], [mesh.wholeMesh]),
   wholeMesh(['network.route', 'site.overdraw', 'recovery-key.show'], [mesh.wholeMesh]),
 
   admins(['token.create-operator'], [mesh.newOperator]),
@@ -313,7 +319,7 @@ export const RULES: readonly Rule[] = [
   ofData(['guest.check'], [mesh.thisSite], { free: relation.invitedCheck }),
 
   storing(['replica.offer', 'replica.settings', 'backup.exists'], [relation.mayStore], UNSIGNED),
-  storing(['backup.tend'], [relation.mayStore], { signed: SIGNED['backup.tend'] }),
+  storing(['backup.tend', 'backup.tend-volume'], [relation.mayStore], { signed: SIGNED['backup.tend'] }),
 
   trusted(
     [
@@ -329,7 +335,7 @@ export const RULES: readonly Rule[] = [
     UNSIGNED,
   ),
   // Jobs send these requests and cannot sign, so a site that requires signed commands from other sites refuses them.
-  trusted(['plan.store', 'backup.revive', 'spare.recover'], [mesh.wholeMesh]),
+  trusted(['plan.store', 'backup.revive', 'backup.revive-volume', 'spare.recover'], [mesh.wholeMesh]),
   trusted(['lease.open', 'lease.renew', 'lease.waive'], [mesh.wholeMesh]),
   trusted(['failover.recover'], [mesh.wholeMesh], { signed: SIGNED['failover.recover'] }),
   trusted(['recovery.mesh'], [mesh.wholeMesh], { signed: SIGNED['recovery.mesh'] }),

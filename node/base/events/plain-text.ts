@@ -31,6 +31,7 @@ const REQUESTS: Readonly<Record<string, string>> = {
   'kept.delete': 'delete the kept disks of $',
   'backup.capture': 'read $ for a backup',
   'backup.revive': 'bring a VM back from a backup',
+  'backup.revive-volume': 'bring a volume back from a backup',
   'secrets.share': 'share the secrets of $',
   'secrets.hand-over': 'hand over the secrets of $',
   'failover.run': 'take $ over',

@@ -3,7 +3,14 @@ import type { FileEntry } from '../../drivers/point-files.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { RecoveryResult, VmRecovery } from '../../rpc/operations/lost-site.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO, isSynchronous } from '../../vm/protection/protection.ts'
+import type { BackupRule } from '../../vm/spec/spec-protection.ts'
+import {
+  captureMsOf,
+  DEFAULT_BACKUP_KEEP,
+  DEFAULT_KEEP,
+  DEFAULT_RPO,
+  isSynchronous,
+} from '../../vm/protection/protection.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
 import { humanDuration } from '../output/human.ts'
 import { localTime } from '../input/times.ts'
@@ -26,6 +33,9 @@ const duration = shownAs(humanDuration)
  * Returns whether a protection rule makes recovery points. A synchronous rule counts only with an explicit interval,
  * because the command cannot tell whether its replica is at another site and so needs points.
  */
+const describeBackups = ({ at, drill, every, keep = DEFAULT_BACKUP_KEEP, to, via }: BackupRule): string =>
+  `${to} via ${via}, every ${every}${at ? ` at ${at}` : ''}, keep ${keep}${drill ? `, drill ${drill}` : ''}`
+
 const hasPoints = (rule: Partial<Answer<'site.protect'>>): boolean =>
   (isSynchronous(rule) ? (rule.every ?? rule.remoteRpo) : captureMsOf(rule)) !== undefined
 
@@ -122,6 +132,12 @@ export const POINTS: Views = {
       { key: 'rpo', value: (v) => v.rpo ?? (v.replicas?.length ? DEFAULT_RPO : null) },
       { key: 'remote-rpo', wide: true, isSparse: true, value: (v) => v.remoteRpo ?? null },
       { key: 'failover', wide: true, isSparse: true, value: (v) => v.failover ?? null },
+      {
+        key: 'backups',
+        wide: true,
+        isSparse: true,
+        value: (v) => (v.site && v.backups?.map(describeBackups).join('; ')) || null,
+      },
     ],
   ),
 }

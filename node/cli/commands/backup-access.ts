@@ -18,6 +18,11 @@ export const ACCESS: readonly OptionRow[] = [
   { flags: '--endpoint <url>', summary: 'server of the bucket, unless it is at AWS (AWS_ENDPOINT_URL)' },
 ]
 
+export const NEW: OptionRow = {
+  flags: '--new',
+  summary: 'start new backups where earlier ones are gone, or no disk is mounted',
+}
+
 /** Returns the absolute path or the URL of a backup repository, and refuses the name of a folder on another machine. */
 export function placeOf(session: Session, typed: string): string {
   // An empty argument is refused, because an unset shell variable would otherwise select the current folder.

@@ -8,7 +8,7 @@ import { restoreAll } from '../restore-all.ts'
 import type { Session } from '../session.ts'
 import { showOrWatch } from '../output/watch.ts'
 import { VMS } from './arguments.ts'
-import { ACCESS, openRepository, PLACE, placeOf, SAVED_VM, WHERE } from './backup-access.ts'
+import { ACCESS, NEW, openRepository, PLACE, placeOf, SAVED_VM, WHERE } from './backup-access.ts'
 import { BACKUP_FILES } from './vms/vm-files.ts'
 import { DETACH, runJob } from './job.ts'
 import { checkKeep, refuseMisreadKeep } from './keep-flag.ts'
@@ -20,7 +20,7 @@ import { view } from '../columns/column.ts'
 
 const ANY_VM: ArgumentRow = {
   name: 'vm',
-  summary: 'name, site/name or id that a VM had; all without it',
+  summary: 'name, site/name or id that a VM had, or volume:NAME; all without it',
   optional: true,
 }
 const CHECK: OptionRow = {
@@ -57,7 +57,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       },
       { flags: '--off', summary: 'end the regular backups to this repository; those that exist stay' },
       ...ACCESS,
-      { flags: '--new', summary: 'start new backups where earlier ones are gone, or no disk is mounted' },
+      NEW,
       DETACH,
     ],
     destroys: { what: 'with --off or a shorter --keep, the regular backups that the VM has' },
@@ -283,18 +283,22 @@ async function setRule(
     ...(addBackup ? { addBackup } : { removeBackup: to }),
   })
   const rules = backups.map((rule) => ({ vm: vm.name, ...rule }))
-  await session.showItem('backup-rule', rules)
+  const isEmptyTable = rules.length === 0 && session.isText && !session.output.isBrief
+  if (isEmptyTable) session.noteLast(`no more backups of ${name} to ${to} are scheduled`)
+  else await session.showItem('backup-rule', rules)
   if (terms) session.note(`if ${vm.name} has no scheduled backup there yet, the first backup starts now`)
   if (terms) session.note(`godwit status says so if one fails; to see them: godwit backup list ${to}`)
   return 0
 }
+
+const allIn = ({ backups, volumes = [] }: Answer<'backup.list'>) => [...backups, ...volumes]
 
 async function list(session: Session): Promise<number> {
   const path = placeOf(session, session.word('place'))
   await openRepository(session, path, false)
   return showOrWatch(session, 'backup', async () => {
     const { asOf, value } = await session.ask('backup.list', { path, name: session.words['vm'] })
-    return { asOf, value: value.backups, warnings: value.unreadable.map((name) => `${name} is damaged`) }
+    return { asOf, value: allIn(value), warnings: value.unreadable.map((name) => `${name} is damaged`) }
   })
 }
 
@@ -316,9 +320,9 @@ async function listKnown(session: Session): Promise<number> {
       )
     for (const path of places) {
       try {
-        const { backups, unreadable } = await session.get('backup.list', { path })
-        for (const backup of backups) value.push({ ...backup, repository: path })
-        for (const name of unreadable) warnings.push(`${name} in ${path} is damaged`)
+        const listing = await session.get('backup.list', { path })
+        for (const backup of allIn(listing)) value.push({ ...backup, repository: path })
+        for (const name of listing.unreadable) warnings.push(`${name} in ${path} is damaged`)
       } catch (error) {
         isPartial = true
         warnings.push(`${path} is not listed: ${envelopeOf(error, '').message}`)
@@ -339,6 +343,9 @@ async function restoreBackups(session: Session): Promise<number> {
   const terms = backupTermsOf(session)
   if ((terms.as ?? terms.point) !== undefined) usage('--as and --point are for one VM')
   await openRepository(session, path, false)
+  const { volumes = [] } = await session.get('backup.list', { path })
+  for (const name of new Set(volumes.map((each) => `${each.site}/${each.name}`)))
+    session.note(`${name} is no VM; if it is gone: godwit volume restore ${name} --from ${path}`)
   return restoreAll(session, path, terms)
 }
 

@@ -1,9 +1,12 @@
-/** Commands that create, list, show and delete volumes. The flag that attaches a volume is in volume-flag.ts. */
-import { type Command, instead, OWN_ALONE } from '../command.ts'
+/** Commands that create, list, show, restore and delete volumes. The flag that attaches a volume is in volume-flag.ts. */
+import { type Command, instead, OWN, OWN_ALONE } from '../command.ts'
 import { DRY_RUN, nameInQuestion } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
+import { ACCESS, openRepository, placeOf as repositoryOf, WHERE } from './backup-access.ts'
+import { DETACH, runJob } from './job.ts'
+import { CHOICE_OPTIONS, choiceOf } from './vms/vm-restore.ts'
 import { withUnit } from './vms/vm-disk-flags.ts'
 import { watch } from '../output/watch.ts'
 
@@ -66,6 +69,28 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     params: ({ volume = '' }) => placeOf(volume),
   },
   {
+    name: 'volume restore',
+    summary: 'Create a free volume again from its backup',
+    about:
+      'The rule of a site backs up its free volumes. An attached volume is in the backups of its holder.',
+    arguments: [{ name: 'volume', summary: 'name or site/name that the volume had' }],
+    options: [
+      { flags: '--from <place>', summary: WHERE, file: 'host' },
+      ...CHOICE_OPTIONS,
+      { flags: '--as <name>', summary: 'give it this name' },
+      { flags: '--to <site>', summary: 'create it at this site instead of its own', complete: 'site' },
+      ...ACCESS,
+      DETACH,
+    ],
+    examples: [
+      ['volume restore data --from /mnt/usb', 'from its newest backup'],
+      ['volume restore data --from /mnt/usb --at 2d --as data-old', 'beside the volume that has its name'],
+    ],
+    ending: OWN,
+    timeout: '24h',
+    run: restore,
+  },
+  {
     name: 'volume delete',
     aliases: ['rm'],
     summary: 'Delete a volume that is not attached, and its data',
@@ -113,4 +138,20 @@ async function create(session: Session): Promise<number> {
   await session.show('volume', answered)
   if (dryRun) session.note(`volume ${params.name} would be created`)
   return 0
+}
+
+async function restore(session: Session): Promise<number> {
+  const path = repositoryOf(
+    session,
+    session.text('from') ?? usage('name the repository with --from', 'godwit backup list'),
+  )
+  const order = {
+    path,
+    name: session.word('volume'),
+    ...choiceOf(session),
+    as: session.text('as'),
+    to: session.text('to'),
+  }
+  await openRepository(session, path, false)
+  return runJob(session, 'backup.restore-volume', order)
 }

@@ -7,12 +7,14 @@ import type { Kind } from './kind.ts'
 import { NETWORK } from './network.ts'
 import { POLICY } from './policy.ts'
 import { PROJECT } from './project.ts'
+import { PROTECT } from './protect.ts'
 import { VM } from './vm.ts'
 
 export const KINDS = {
   project: PROJECT,
   network: NETWORK,
   policy: POLICY,
+  protect: PROTECT,
   vm: VM,
   fleet: FLEET,
 } satisfies Record<string, Kind>

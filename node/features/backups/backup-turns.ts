@@ -14,6 +14,7 @@ import type { Done, Outcome } from '../../../protocols/outcome.ts'
 import { type Backups, silentPlace } from '../../../storage/backup/backups.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import { backoffMs } from '../../base/tasks.ts'
+import type { VolumeRecord } from '../../state/volume-record.ts'
 import { parseSpan } from '../../vm/protection/protection.ts'
 import type { BackupRule } from '../../vm/spec/spec-protection.ts'
 import type { VmMarks } from '../../vm/vm-marks.ts'
@@ -35,8 +36,18 @@ type Ports = {
  * to `backup`.
  */
 type Whys = { readonly backup: string; readonly drill: string; readonly cause?: Cause | undefined }
-type Answer = Whys & { readonly isPending?: boolean | undefined; readonly newestMs?: number | undefined }
-type Wanted = { readonly vm: VmId; readonly name: string; readonly rule: BackupRule }
+type Answer = Whys & {
+  readonly isPending?: boolean | undefined
+  readonly newestMs?: number | undefined
+  readonly isSaved?: boolean | undefined
+}
+/** What is backed up, and by which rule. For a free volume, `vm` is the id of its backups (free-volumes.ts). */
+export type Subject = {
+  readonly vm: VmId
+  readonly rule: BackupRule
+  readonly volume?: VolumeRecord | undefined
+}
+type Wanted = Subject & { readonly name: string }
 
 type Asking = {
   wanted: Wanted
@@ -56,18 +67,18 @@ type Turn = {
   newestMs?: number | undefined
   /** Whether the repository had no backup of the VM at the last look. */
   isFirst: boolean
-  /** The backup rule, as JSON, from which `notBeforeMs` was computed. It is empty until the first run has ended. */
-  rule: string
+  /** Whether the repository had the present content of a free volume at the last look. */
+  isSaved?: boolean
+  /** The `termsOf` from which `notBeforeMs` was computed. They are empty until the first run has ended. */
+  terms: string
   notBeforeMs: number
   drillNotBeforeMs: number
   failures: number
 }
 
-export type DueTurn = {
-  readonly vm: VmId
+export type DueTurn = Subject & {
   /** The id of the VM's site. */
   readonly site: string
-  readonly rule: BackupRule
   readonly turn: Turn
   readonly sinceMs: number
   readonly expiresMs: number
@@ -79,6 +90,8 @@ export type DueTurn = {
  * interval.
  */
 const ASK_MS = 15_000
+/** The longest interval at which a host asks about a free volume that has its backup, and so only the repository can change. */
+const SAVED_ASK_MS = 10 * 60_000
 /**
  * The time for which a backup writer may be silent before that counts as a failure. A restarting peer is back sooner.
  * The wait begins again when the VM's host restarts or changes.
@@ -107,7 +120,8 @@ const AT_ONCE = { ofSite: 2, crowd: 12, all: BACKUP_DOWNLOADS_MAX / 2 }
 const LATE_MS = 10_000
 
 export const msOf = (span: string): number => parseSpan(span)?.ms ?? Infinity
-const askingKey = ({ rule, vm }: Omit<Wanted, 'name'>): string => `${vm} ${rule.via} ${rule.to}`
+const askingKey = ({ rule, vm }: Subject): string => `${vm} ${rule.via} ${rule.to}`
+const termsOf = ({ rule, volume }: Subject): string => JSON.stringify([rule, volume?.content])
 const askMsOf = (rule: BackupRule): number => Math.min(ASK_MS, msOf(rule.every) / 5)
 
 export class BackupTurns {
@@ -152,6 +166,13 @@ export class BackupTurns {
     return newestMs === undefined ? undefined : { atMs: newestMs }
   }
 
+  /** Returns the free volumes of this site whose backups fail. */
+  volumeFaults(): { name: string; why: string }[] {
+    return [...this.#asking.values()].flatMap(({ wanted: { volume }, whys }) =>
+      volume === undefined || whys.backup === '' ? [] : { name: volume.name, why: whys.backup },
+    )
+  }
+
   get isAsking(): boolean {
     return this.#asking.size > 0
   }
@@ -175,8 +196,10 @@ export class BackupTurns {
         nextMs: 0,
         heardMs: nowMs,
       }
+      const isChanged =
+        asking.nextMs < Infinity && wanted.volume?.content?.image !== asking.wanted.volume?.content?.image
       this.#asking.set(key, Object.assign(asking, { wanted }))
-      if (nowMs < asking.nextMs) return []
+      if (nowMs < asking.nextMs && !isChanged) return []
       asking.nextMs = Infinity
       return [{ ...wanted, answered: (outcome) => this.#answered(asking, outcome) }]
     })
@@ -187,7 +210,8 @@ export class BackupTurns {
     const nowMs = this.#clock.nowMs()
     const everyMs = msOf(rule.every)
     const before = asking.whys
-    asking.nextMs = nowMs + askMsOf(rule)
+    const isSaved = outcome.ok && outcome.value.isSaved === true
+    asking.nextMs = nowMs + (isSaved ? Math.min(SAVED_ASK_MS, everyMs) : askMsOf(rule))
     asking.failure = outcome.ok ? undefined : outcome.failure
     if (outcome.ok && !outcome.value.isPending)
       Object.assign(asking, { isAnswered: true, newestMs: outcome.value.newestMs })
@@ -213,7 +237,7 @@ export class BackupTurns {
       why: '',
       drillWhy: '',
       isFirst: false,
-      rule: '',
+      terms: '',
       notBeforeMs: this.#clock.nowMs(),
       drillNotBeforeMs: 0,
       failures: 0,
@@ -229,31 +253,34 @@ export class BackupTurns {
    * Handles the periodic backup request of a VM's host. Queues a backup run for the VM if its repository is due for a
    * check, and returns the failures of earlier runs.
    */
-  request(vm: VmId, rule: BackupRule, site: string): Answer {
+  request(subject: Subject, site: string): Answer {
+    const { rule, vm } = subject
     const { drill, every, to } = rule
     const nowMs = this.#clock.nowMs()
     const turn = this.#turnOf(vm, to)
     const key = `${vm} ${to}`
     const { isRunning = false, sinceMs = nowMs } = this.#queue.get(key) ?? {}
     const expiresMs = nowMs + askMsOf(rule) + LATE_MS
-    if (this.#queue.has(key) || JSON.stringify(rule) !== turn.rule || nowMs >= turn.notBeforeMs)
-      this.#queue.set(key, { vm, site, rule, turn, sinceMs, expiresMs, isRunning })
+    const isChanged = termsOf(subject) !== turn.terms
+    if (this.#queue.has(key) || isChanged || nowMs >= turn.notBeforeMs)
+      this.#queue.set(key, { ...subject, site, turn, sinceMs, expiresMs, isRunning })
     const isStarved = !isRunning && nowMs - sinceMs > msOf(every)
     const isLate = isStarved || nowMs - turn.notBeforeMs > Math.max(LOOK_MS, msOf(every))
     const whyLate = isLate ? `a backup to ${to} has been due for more than ${every}, and has not ended` : ''
     const whySilent = this.#isSilent(to) ? describeFailure(silentPlace(to).failure) : ''
-    const isPending = turn.rule === '' && !isLate && whySilent === ''
+    const isPending = turn.terms === '' && !isLate && whySilent === ''
     const backup = whySilent || turn.why || whyLate
     return {
       backup,
       ...(backup !== '' && { cause: backup === turn.why ? turn.cause : { code: 'temporary' } }),
       drill: drill === undefined ? '' : turn.drillWhy,
       isPending,
+      ...(turn.isSaved === true && !isChanged && backup === '' && { isSaved: true }),
       ...(turn.newestMs !== undefined && { newestMs: turn.newestMs }),
     }
   }
 
-  /** Returns the VMs whose hosts have requested backups to a repository. Their rules may have ended since. */
+  /** Returns the VMs and free volumes for which backups to a repository were requested. Their rules may have ended since. */
   vmsAt(place: string): VmId[] {
     const suffix = ` ${place}`
     return [...this.#turns.keys()]
@@ -292,12 +319,13 @@ export class BackupTurns {
    * Records the end of a scheduled backup run, and schedules the next run or a retry.
    * @param outcome On success, the time until the next backup or drill is due.
    */
-  end({ rule, turn, vm }: DueTurn, outcome: Outcome<number>): void {
+  end(subject: DueTurn, outcome: Outcome<number>): void {
+    const { rule, turn, vm } = subject
     this.#queue.delete(`${vm} ${rule.to}`)
     const waitMs = outcome.ok
       ? outcome.value
       : Math.min(msOf(rule.every), backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, turn.failures++))
-    turn.rule = JSON.stringify(rule)
+    turn.terms = termsOf(subject)
     turn.notBeforeMs = this.#clock.nowMs() + Math.min(waitMs, LOOK_MS)
     if (outcome.ok) Object.assign(turn, { why: '', failures: 0, isFirst: false })
     else if (outcome.failure.code !== 'CANCELLED') {

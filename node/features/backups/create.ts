@@ -4,13 +4,15 @@
  *
  * For a VM of another host, the peer keeps the newest point, so that the next backup downloads only the changes.
  */
-import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { imagesOf } from '../../../protocols/disk-state.ts'
+import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { positionAfter } from '../../../storage/backup/order.ts'
 import { attempt, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Named } from '../../rpc/call.ts'
+import type { VolumeRecord } from '../../state/volume-record.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
@@ -29,6 +31,7 @@ import {
 } from '../points/point-jobs.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
 import { notingBackup } from './finding-reports.ts'
+import { nameOfBackup, pointOf } from './free-volumes.ts'
 import { repositoryAt } from './repository.ts'
 import { demandProof } from '../points/proofs.ts'
 import type { Context, Handlers } from './context.ts'
@@ -85,7 +88,7 @@ export function* predecessors(context: Context, place: string, vm: Named): Routi
   const own = yield* repositoryAt(context, place).list(vm.id)
   if (own.backups.length > 0) return own.backups
   const { backups } = yield* repositoryAt(context, place).list()
-  return backups.filter(({ point }) => point.name === vm.name || isSameMachine(point.vm, vm.id))
+  return backups.filter((each) => nameOfBackup(each) === vm.name || isSameMachine(each.point.vm, vm.id))
 }
 
 const orderOf = (freeze = true): Order => ({ cause: 'backup', keepMs: POINT_KEEP_MS, moment: { freeze } })
@@ -131,11 +134,24 @@ function* followCapture(context: Context, job: Job, host: PeerId, vm: VmId, free
   }
 }
 
+/** Downloads a free volume, and keeps it on this peer until the job ends. Returns the point that stands for it. */
+export function* fetchVolume(context: Context, job: Job, id: VmId, volume: VolumeRecord): Routine<Point> {
+  const { config, ports, retention } = context
+  const atMs = Math.round(ports.clock.wallMs())
+  const point = pointOf(id, volume, newUlid(atMs, ports.dice), atMs)
+  const { host } = volume
+  if (host === undefined) return point
+  yield* pullPoint(context, job, point, host === config.identity.peer ? [] : [host], 'backup')
+  job.atEnd(() => retention.discard(imagesOf(point.disks)))
+  yield* demandProof(context, host, point)
+  return point
+}
+
 export function* write(
   context: Context,
   job: Job,
   place: string,
-  terms: Pick<Backup, 'point' | 'position' | 'schedule'>,
+  terms: Pick<Backup, 'point' | 'position' | 'schedule' | 'volume'>,
 ): Routine<Backup> {
   const storedMs = Math.round(context.ports.clock.wallMs())
   const site = homeNameOf(context, terms.point.vm)

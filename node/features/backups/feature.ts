@@ -4,6 +4,7 @@
  * schedule.ts runs backups and drills by a VM's rule.
  */
 import type { Feature } from '../../toolkit/feature.ts'
+import { BACKUP_COVERAGE } from './coverage.ts'
 import { BACKUP_CREATION } from './create.ts'
 import { BACKUP_DRILL } from './drill.ts'
 import { BACKUP_FILES } from './files.ts'
@@ -13,10 +14,12 @@ import { BACKUP_REVIVAL } from './revival.ts'
 import { BACKUP_REQUESTS, BACKUP_SCHEDULE, SCHEDULED_BACKUPS } from './schedule.ts'
 import { BACKUP_UPKEEP } from './upkeep.ts'
 import { BACKUP_VERIFICATION } from './verify.ts'
+import { VOLUME_RECOVERY } from './volume-recovery.ts'
 import type { Context } from './context.ts'
 
 export const FEATURE = {
   handlers: {
+    ...BACKUP_COVERAGE,
     ...BACKUP_CREATION,
     ...BACKUP_DRILL,
     ...BACKUP_FILES,
@@ -26,6 +29,7 @@ export const FEATURE = {
     ...BACKUP_UPKEEP,
     ...BACKUP_VERIFICATION,
     ...FINDING_REPORTS,
+    ...VOLUME_RECOVERY,
   },
   loops: [BACKUP_REQUESTS, SCHEDULED_BACKUPS, TELLING_FINDINGS],
   interruptedJobs: { 'backup-restore': resumeRestore },

@@ -5,9 +5,11 @@
  *
  * The times of the last backup and the last drill are read from the repository, so neither a restart nor a move shifts
  * the schedule.
+ *
+ * A site's rule also covers its free volumes (free-volumes.ts). Each peer of the site asks for those, and so can report a failure.
  */
 import { describeFailure } from '../../../protocols/errors.ts'
-import type { VmId } from '../../../protocols/ids.ts'
+import { siteIdOfVm } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { parseTime } from '../../../protocols/rate/schedule.ts'
@@ -16,20 +18,24 @@ import { positionAfter } from '../../../storage/backup/order.ts'
 import { attempt, attemptIsolated, ownRunner, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { homeOf } from '../../state/mesh.ts'
+import type { VolumeRecord } from '../../state/volume-record.ts'
+import { recordNamed } from '../../state/volumes.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
 import type { Loop } from '../../toolkit/loops.ts'
-import { requireVm } from '../../toolkit/resolver.ts'
+import { catchUpBriefly, requireVm } from '../../toolkit/resolver.ts'
 import { DEFAULT_BACKUP_KEEP } from '../../vm/protection/protection.ts'
+import { siteRule } from '../../vm/protection/site-rule.ts'
 import type { BackupRule } from '../../vm/spec/spec-protection.ts'
 import { reportingTo } from '../points/point-jobs.ts'
 import { lastScheduled, nextMs, overdue, scheduleAfter } from './backup-expiry.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
-import { type DueTurn, msOf } from './backup-turns.ts'
-import { capture, describeBackup, predecessors, write } from './create.ts'
+import { type DueTurn, msOf, type Subject } from './backup-turns.ts'
+import { capture, describeBackup, fetchVolume, predecessors, write } from './create.ts'
 import { drill } from './drill.ts'
 import { speakAgainst } from './findings.ts'
+import { isSaved, savableVolumes, savedFields, VOLUME_PREFIX, volumeIdOf } from './free-volumes.ts'
 import { inSlot } from './repository-slots.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context, Handlers } from './context.ts'
@@ -53,13 +59,15 @@ export const BACKUP_REQUESTS: Loop<Context> = {
   delayMs: TICK_MS,
   *run(context) {
     const runner = yield* ownRunner()
-    for (const { answered, rule, vm } of context.backupTurns.toAsk(rulesHere(context)))
-      runner.run(askWriter(context, vm, rule), answered)
+    for (const wanted of context.backupTurns.toAsk(rulesHere(context)))
+      runner.run(askWriter(context, wanted), wanted.answered)
     return { restMs: 0, failure: context.backupTurns.whyUnanswered }
   },
 }
 
-const rulesHere = ({ points, vms }: Context) =>
+const rulesHere = (context: Context) => [...rulesOfVms(context), ...rulesOfVolumes(context)]
+
+const rulesOfVms = ({ points, vms }: Context) =>
   vms
     .grants()
     .filter(({ deleting }) => !deleting)
@@ -67,7 +75,18 @@ const rulesHere = ({ points, vms }: Context) =>
       (points.ruleOf(grant).backups ?? []).map((rule) => ({ vm: grant.vm, name: grant.name, rule })),
     )
 
-function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answer<'backup.tend'>> {
+function rulesOfVolumes({ agreement: { site }, config }: Context) {
+  const { backups = [] } = siteRule(site.state.protect)
+  return (backups.length === 0 ? [] : savableVolumes(site.state)).flatMap((volume) => {
+    const named = { vm: volumeIdOf(config.identity.site, volume.name), name: VOLUME_PREFIX + volume.name }
+    return backups.map(({ check: _check, drill: _drill, ...rule }) => ({ ...named, rule, volume }))
+  })
+}
+
+function* askWriter(context: Context, { rule, vm, volume }: Subject): Routine<Answer<'backup.tend-volume'>> {
+  // A peer whose log lags would have an earlier content stored as the volume's newest backup.
+  if (volume !== undefined && !(yield* isCurrent(context, volume)))
+    return { backup: '', drill: '', isPending: true }
   const { id } = must(findPeer(context, rule.via))
   const writer = context.agreement.mesh.state.peers[id]
   // If the host that writes the backups sleeps to save power, the VM's host wakes it, because the sleeping host's own
@@ -76,19 +95,33 @@ function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answe
     const why = 'a rule has it write backups'
     yield* spawn(askHere(context, 'peer.wake', { name: id, why, dryRun: false }))
   }
-  return yield* ask(context, id, 'backup.tend', { name: vm, rule })
+  if (volume === undefined) return yield* ask(context, id, 'backup.tend', { name: vm, rule })
+  return yield* ask(context, id, 'backup.tend-volume', { name: vm, rule, volume })
+}
+
+function* isCurrent(context: Context, { content, name }: VolumeRecord): Routine<boolean> {
+  if (!(yield* catchUpBriefly(context, 'site'))) return false
+  const record = recordNamed(context.agreement.site.state, name)
+  return record !== undefined && record.content?.image === content?.image
 }
 
 export const BACKUP_SCHEDULE = {
   /** Queues any due work for a VM's backup rule. Answers at once, with the failures of earlier runs. */
   'backup.tend'(context, { params: { name: vm, rule } }) {
-    // This call throws on a peer without backup support, before anything is queued.
-    repositoryAt(context, rule.to)
-    const answer = context.backupTurns.request(vm, rule, homeOf(context.agreement.mesh.state, vm).site)
-    context.loops.wake(SCHEDULED_BACKUPS.name)
+    const answer = request(context, { vm, rule })
     // A host that has just restarted lacks the findings, and would count a backup that they speak against.
     const { newestMs: _, ...whys } = answer
     return speakAgainst(context.findings.of(vm), rule.to) ? whys : answer
+  },
+
+  'backup.tend-volume'(context, { params: { name: vm, rule, volume } }) {
+    const site = siteIdOfVm(vm)
+    // The named host is trusted with the volume's image as far as its site is, so it must belong to the asking site.
+    const isAtSite =
+      volume.content === undefined || context.agreement.mesh.state.peers[volume.host ?? '']?.site === site
+    if (vm !== volumeIdOf(site, volume.name) || !isAtSite)
+      refuse({ code: 'FRAME_INVALID', at: 'volume', expected: 'one of that site' })
+    return request(context, { vm, rule, volume })
   },
 
   *'backup.exists'(context, { params: { name: vm, rule } }) {
@@ -96,6 +129,14 @@ export const BACKUP_SCHEDULE = {
     return { exists: backups.length + unreadable.length > 0 }
   },
 } satisfies Handlers
+
+function request(context: Context, subject: Subject): Answer<'backup.tend-volume'> {
+  // This call throws on a peer without backup support, before anything is queued.
+  repositoryAt(context, subject.rule.to)
+  const answer = context.backupTurns.request(subject, homeOf(context.agreement.mesh.state, subject.vm).site)
+  context.loops.wake(SCHEDULED_BACKUPS.name)
+  return answer
+}
 
 /**
  * The loop that makes the queued backups on the peer that has the repository. A failure is also passed to the VM's
@@ -121,10 +162,12 @@ export const SCHEDULED_BACKUPS: Loop<Context> = {
  * if the turn needs the slot of a first backup.
  */
 function* tend(context: Context, subject: DueTurn): Routine<number | 'first'> {
-  const { rule, turn, vm } = subject
+  const { rule, turn, vm, volume } = subject
   const repository = repositoryAt(context, rule.to)
   const { backups } = yield* inSlot(context, rule.to, 'read', repository.list(vm))
   turn.newestMs = backups.at(-1)?.point.atMs
+  turn.isSaved = volume !== undefined && isSaved(volume, backups.at(-1))
+  if (turn.isSaved) return Infinity
   if (backups.length === 0 && !turn.isFirst) return 'first'
   const last = lastScheduled(backups)
   const backupInMs = dueInMs(context, last?.storedMs, rule)
@@ -132,7 +175,7 @@ function* tend(context: Context, subject: DueTurn): Routine<number | 'first'> {
     yield* runBackupJob(context, subject, backups)
     return 0
   }
-  if (rule.drill === undefined) return backupInMs
+  if (rule.drill === undefined || volume !== undefined) return backupInMs
   const lastDrill = yield* inSlot(context, rule.to, 'read', repository.lastDrill(vm))
   turn.drillWhy = lastDrill?.why ?? turn.drillWhy
   const drillInMs = dueInMs(context, lastDrill?.atMs, { every: rule.drill })
@@ -154,10 +197,13 @@ function dueInMs(
 /** Starts a backup job and waits for its end. Fails if the job fails. */
 function* runBackupJob(context: Context, subject: DueTurn, earlier: readonly Backup[]): Routine {
   const runner = yield* ownRunner()
-  const vm = yield* requireVm(context, subject.vm)
-  const { to } = subject.rule
+  const { rule, volume } = subject
+  const vm =
+    volume === undefined
+      ? yield* requireVm(context, subject.vm)
+      : { id: subject.vm, name: VOLUME_PREFIX + volume.name, site: homeNameOf(context, subject.vm) ?? '' }
   const followed =
-    earlier.length > 0 ? earlier : yield* inSlot(context, to, 'read', predecessors(context, to, vm))
+    earlier.length > 0 ? earlier : yield* inSlot(context, rule.to, 'read', predecessors(context, rule.to, vm))
   yield* waitFor<JobResult>((done) => {
     const work = (job: Job) => reportingTo(done, backUp(context, job, subject, followed))
     runner.run(startVmJob(context, 'backup', vm, work), (started) => started.ok || done(started))
@@ -170,7 +216,10 @@ function* backUp(
   subject: DueTurn,
   followed: readonly Backup[],
 ): Routine<JobResult> {
-  const point = yield* capture(context, job, subject.vm)
+  const { vm, volume } = subject
+  const point = yield* volume === undefined
+    ? capture(context, job, vm)
+    : fetchVolume(context, job, vm, volume)
   const work = store(context, job, subject, point, followed)
   return yield* inSlot(context, subject.rule.to, subject.turn.isFirst ? 'first' : 'later', work, job)
 }
@@ -186,7 +235,9 @@ function* store(
   const earlier = followed.filter((each) => each.point.vm === subject.vm)
   const { every, keep = DEFAULT_BACKUP_KEEP, to } = subject.rule
   const schedule = scheduleAfter(earlier, msOf(every), keep, Math.round(context.ports.clock.wallMs()))
-  const made = yield* write(context, job, to, { point, position: positionAfter(followed, point), schedule })
+  const volume = subject.volume && { volume: savedFields(subject.volume) }
+  const position = positionAfter(followed, point)
+  const made = yield* write(context, job, to, { point, position, schedule, ...volume })
   subject.turn.newestMs = made.point.atMs
   context.findings.record(subject.vm, { kind: 'backup', to })
   const pruned = yield* attempt(prune(context, job, to, overdue([...earlier, made])))

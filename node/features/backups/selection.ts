@@ -1,7 +1,7 @@
 /**
  * Resolves a VM name to its backups. An existing VM is known by its present name and site. Any other VM is known by the
  * name and site in its newest backup. VMs that held the same name in succession, in the same site and project, count as
- * one VM.
+ * one VM. `volume:NAME` means the backups of a free volume, which no name of a VM selects.
  *
  * Invariant: `site/name` never means a backup of another site's VM, nor one whose site is unknown. The name of an
  * existing VM never means a backup of a fork that was made from it.
@@ -22,6 +22,7 @@ import { searchVm } from '../../toolkit/resolver.ts'
 import { createdMsOf, isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
 import { choose } from '../points/catalog.ts'
 import { ambiguousDates } from '../points/choice-by-date.ts'
+import { nameOfBackup, VOLUME_PREFIX } from './free-volumes.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context } from './context.ts'
 
@@ -53,6 +54,7 @@ export function matching(
   typed: string | undefined,
 ): Backup[] {
   if (typed === undefined) return [...all]
+  if (isOfVolume(typed)) return ofVolume(context, all, path, typed)
   const { name, site } = splitName(typed)
   const isThere = (vm: Saved): boolean =>
     site === undefined || [site, ''].includes(vm.site) || vm.backups.some((each) => each.site === site)
@@ -63,8 +65,29 @@ export function matching(
 
 /** Returns the backups of the single VM that a name means. Commands that change something use this strict match. */
 export function* ofOneVm(context: Context, all: readonly Backup[], asked: Asked): Routine<Backup[]> {
+  if (isOfVolume(asked.name)) return ofVolume(context, all, asked.path, asked.name)
   const own = atOwnSite(context, all, asked)
   return ofNamedVm(context, all, own, yield* presentVm(context, all, own.name))
+}
+
+const isOfVolume = (typed: string): boolean => splitName(typed).name.startsWith(VOLUME_PREFIX)
+
+/** Returns the backups of one free volume. A name without a site means this site's volume, or else the only one. */
+function ofVolume(context: Context, all: readonly Backup[], path: string, typed: string): Backup[] {
+  const { name, site } = splitName(typed)
+  const named = all.filter((each) => nameOfBackup(each) === name && each.site === (site ?? each.site))
+  const sites = new Set(named.map((each) => each.site))
+  const own = named.filter((each) => sites.size === 1 || each.site === context.config.identity.siteName)
+  if (own.length > 0) return own
+  const what = 'backup of a volume'
+  const choices = [...sites].slice(0, CHOICES_MAX).map((each) => `${each}/${name}`)
+  if (choices.length > 0) refuse({ code: 'AMBIGUOUS', what, name: typed, choices })
+  refuse({
+    code: 'NOT_FOUND',
+    what,
+    name: typed.replace(VOLUME_PREFIX, ''),
+    check: `godwit backup list ${path}`,
+  })
 }
 
 /** Lets a bare name mean this site's VM that has backups, even if it is deleted and another site has the name too. */
@@ -151,17 +174,22 @@ function ofNamedVm(
 
 /** Selects one backup of a VM by name, id or time. The default is the newest backup. */
 export function* chooseBackup(context: Context, all: readonly Backup[], typed: Asked): Routine<Backup> {
+  if (isOfVolume(typed.name))
+    return chooseAmong(context, ofVolume(context, all, typed.path, typed.name), typed)
   const asked = atOwnSite(context, all, typed)
   const present = yield* presentVm(context, all, asked.name)
   const found = ofNamedVm(context, all, asked, present)
-  const isNewest = asked.point === undefined && asked.atMs === undefined
   const isOfPresent = present !== undefined && asked.point === undefined
-  const candidates = isOfPresent ? historyOf(context, all, found, present, asked) : found
+  return chooseAmong(context, isOfPresent ? historyOf(context, all, found, present, asked) : found, asked)
+}
+
+function chooseAmong(context: Context, candidates: readonly Backup[], asked: Asked): Backup {
+  const isNewest = asked.point === undefined && asked.atMs === undefined
   const points = candidates.map(({ point }) => ({ ...point, bytes: 0, role: 'backup', holders: [] }))
   const nowMs = context.observation.time().latestMs
   if (isNewest) checkNewest(candidates, nowMs)
   const chosen = choose({ name: asked.name, points, missing: [], nowMs }, asked)
-  if (chosen.ok) return found.find(({ point }) => point.id === chosen.value.id) as Backup
+  if (chosen.ok) return candidates.find(({ point }) => point.id === chosen.value.id) as Backup
   const { failure } = chosen
   refuse(failure.code === 'NO_POINT' ? { ...failure, place: asked.path } : failure)
 }
@@ -225,7 +253,27 @@ export type Chosen = { readonly backup: Backup; readonly site: string; readonly 
  * error, because the operator would unknowingly get an older state.
  */
 export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
-  const { backups, unreadable } = yield* repositoryAt(context, asked.path).list()
+  if (isOfVolume(asked.name)) {
+    const next = `godwit volume restore ${asked.name.replace(VOLUME_PREFIX, '')} --from ${asked.path}`
+    refuse({ code: 'USAGE', why: `${asked.name} is no VM`, next })
+  }
+  const listing = yield* repositoryAt(context, asked.path).list()
+  const backup = yield* chooseIntact(context, listing, asked)
+  const { vm } = backup.point
+  const twins = savedVms(context, listing.backups).filter((each) => isSameMachine(each.id, vm))
+  const { site } = twins.find((each) => each.id === vm) as Saved
+  return { backup, site, twins: twins.map((each) => each.id) }
+}
+
+/** Works like `findBackup` for a free volume, whose name may lack the prefix. */
+export function* findVolumeBackup(context: Context, asked: Asked) {
+  const name = isOfVolume(asked.name) ? asked.name : asked.name.replace(/[^/]*$/, `${VOLUME_PREFIX}$&`)
+  const listing = yield* repositoryAt(context, asked.path).list()
+  const backup = yield* chooseIntact(context, listing, { ...asked, name })
+  return { backup, volume: backup.volume as NonNullable<Backup['volume']> }
+}
+
+function* chooseIntact(context: Context, { backups, unreadable }: Listing, asked: Asked): Routine<Backup> {
   const damaged = onlyDamaged(context, { backups, unreadable }, asked.name)
   if (damaged !== undefined && asked.point === undefined)
     refuse({ code: 'BACKUP_DAMAGED', place: asked.path, why: `no backup of ${asked.name} can be read` })
@@ -242,9 +290,7 @@ export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
     const why = `${newer} has changed; --point ${id} names the one before it`
     refuse({ code: 'BACKUP_DAMAGED', place: asked.path, why })
   }
-  const twins = savedVms(context, backups).filter((each) => isSameMachine(each.id, vm))
-  const { site } = twins.find((each) => each.id === vm) as Saved
-  return { backup, site, twins: twins.map((each) => each.id) }
+  return backup
 }
 
 export const vmOfRecord = (record: string): VmId => record.split('/')[1] ?? ''
@@ -264,7 +310,8 @@ export function onlyDamaged(
 function savedVms(context: Context, all: readonly Backup[]): Saved[] {
   const present = new Map(reportedVms(context).map((vm) => [vm.id, vm]))
   const lastSites = new Map(all.flatMap(({ point, site }) => (site ? [[machineOf(point.vm), site]] : [])))
-  return [...Map.groupBy(all, ({ point }) => point.vm)].map(([id, backups]) => {
+  const ofVms = all.filter(({ volume }) => volume === undefined)
+  return [...Map.groupBy(ofVms, ({ point }) => point.vm)].map(([id, backups]) => {
     const newest = backups.at(-1) as Backup
     const vm = present.get(id)
     const site = vm?.site ?? homeNameOf(context, id) ?? newest.site ?? lastSites.get(machineOf(id)) ?? ''

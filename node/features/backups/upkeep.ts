@@ -9,11 +9,12 @@ import type { BackupView } from '../../rpc/operations/backups.ts'
 import { projectOf } from '../../state/access/projects.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { startJob } from '../../toolkit/jobs/runner.ts'
-import { findPeer, namesOfVm } from '../../toolkit/lookup.ts'
+import { findPeer, homeNameOf, namesOfVm } from '../../toolkit/lookup.ts'
 import { whyMisread } from '../../vm/protection/protection.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { unkept } from './backup-expiry.ts'
 import { taskOf } from './backup-jobs.ts'
+import { nameOfBackup } from './free-volumes.ts'
 import { repositoryAt } from './repository.ts'
 import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
 import type { Context, Handlers } from './context.ts'
@@ -51,8 +52,9 @@ export const BACKUP_UPKEEP = {
   *'backup.list'(context, { params: { name, path } }) {
     const { backups, unreadable } = yield* repositoryAt(context, path).list()
     const found = matching(context, backups, path, name)
-    const views = found.map((each) => viewOf(each, siteOfBackup(context, each)))
-    return { backups: views, unreadable: [...unreadable] }
+    const { vms = [], volumes } = Object.groupBy(found, ({ volume }) => (volume ? 'volumes' : 'vms'))
+    const views = (all: Backup[]) => all.map((each) => viewOf(each, siteOfBackup(context, each)))
+    return { backups: views(vms), ...(volumes && { volumes: views(volumes) }), unreadable: [...unreadable] }
   },
 
   *'backup.prune'(context, { params }) {
@@ -85,7 +87,15 @@ function* refuseIfScheduled(context: Context, place: string): Routine {
     const writer = findPeer(context, via)
     return to === place && writer.ok && writer.value.id === context.config.identity.peer
   }
-  for (const name of context.backupTurns.vmsAt(place)) {
+  const subjects = context.backupTurns.vmsAt(place)
+  const sites = [context.config.identity.siteName, ...subjects.flatMap((vm) => homeNameOf(context, vm) ?? [])]
+  for (const site of new Set(sites)) {
+    const covered = yield* attempt(askHere(context, 'backup.coverage', { site }))
+    if (!covered.ok || covered.value.rule.backups?.some(isOwn) !== true) continue
+    const why = `backups of site ${site} to ${place} are still scheduled`
+    refuse({ code: 'USAGE', why, next: `godwit site protect --site ${site} --backup ${place} --off` })
+  }
+  for (const name of subjects) {
     const shown = yield* attempt(askHere(context, 'vm.show', { name }))
     if (!shown.ok || shown.value.protect?.backups?.some(isOwn) !== true) continue
     const vm = `${shown.value.vm.site}/${shown.value.vm.name}`
@@ -127,21 +137,22 @@ function* unwanted(
 }
 
 /** Refuses a bare name that has led to the backup of another site's VM. */
-function whyNotOwn(context: Context, typed: string, { point, site }: Backup): Failure | undefined {
+function whyNotOwn(context: Context, typed: string, backup: Backup): Failure | undefined {
+  const { point, site } = backup
   if (VM_ID.test(typed)) return undefined
-  const owner = namesOfVm(context, { id: point.vm, name: point.name, site })
+  const owner = namesOfVm(context, { id: point.vm, name: nameOfBackup(backup), site })
   return whyNotExact('backup of a VM', typed, owner, context.config.identity.siteName)
 }
 
-type Described = Named & Pick<Backup, 'site'> & { readonly point: { readonly name: string } }
+type Described = Named & Pick<Backup, 'site' | 'volume'> & { readonly point: { readonly name: string } }
 
-export const describe = ({ point, site }: Described): string =>
-  `${site === undefined ? '' : `${site}/`}${point.name} ${point.id}`
+export const describe = (backup: Described): string =>
+  `${backup.site === undefined ? '' : `${backup.site}/`}${nameOfBackup(backup)} ${backup.point.id}`
 
-const viewOf = ({ addedBytes, point, schedule }: Backup, site: string): BackupView => ({
+const viewOf = ({ addedBytes, point, schedule, volume }: Backup, site: string): BackupView => ({
   id: point.id,
   vm: point.vm,
-  name: point.name,
+  name: nameOfBackup({ point, ...(volume && { volume }) }),
   site,
   project: projectOf(point),
   dependsOn: [...specOf(point).dependsOn],

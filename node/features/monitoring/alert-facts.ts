@@ -77,6 +77,7 @@ export function alertConditions(context: Context, starts: VmStarts): Condition[]
       starts: starts.since(nowMs - HOUR_MS, (peer) => near.has(peer)),
       vms: [...own, ...far].filter(isHeard),
       sites: sites.map(({ id, name }) => ({ name, ...showMetering(context, id) })),
+      unsavedVolumes: context.backupTurns.volumeFaults(),
       fleets: showFleets(context),
     },
     config.alerts,

@@ -65,6 +65,10 @@ function factsIn(known: Known, scope: Scope): Known {
     dropped: (known.dropped ?? []).filter(isThere),
     lostVolumes: (known.lostVolumes ?? []).filter(isThere),
     ...(known.missedRules && { missedRules: known.missedRules }),
-    ...(isWhole(status.site) && { breaches: known.breaches ?? [], advice: known.advice }),
+    ...(isWhole(status.site) && {
+      unsavedVolumes: known.unsavedVolumes ?? [],
+      breaches: known.breaches ?? [],
+      advice: known.advice,
+    }),
   }
 }

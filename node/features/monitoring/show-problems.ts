@@ -89,6 +89,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
     whyNotInherited(context) === undefined,
   ),
   lostVolumes: findLostVolumes(context),
+  unsavedVolumes: context.backupTurns.volumeFaults().map((each) => ({ ...each, site: status.site })),
   imageCopies: showCopies(context),
   signers: showSigners(context),
   clones: context.ports.transport.clones?.(),

@@ -14,6 +14,8 @@ import { findPeer, isHostLost, nameOfPeer } from '../../toolkit/lookup.ts'
 import { isSynchronous } from '../../vm/protection/protection.ts'
 import { siteRule } from '../../vm/protection/site-rule.ts'
 import type { VmSpec } from '../../vm/spec/spec.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
+import { foldersOf } from '../../vm/containers/container-folders.ts'
 import type { Context } from './context.ts'
 import { ruleInForce } from '../../vm/protection/rule-kinds.ts'
 
@@ -22,6 +24,7 @@ type Planned = Pick<SiteVm, 'host' | 'name' | 'spec' | 'wanted'>
 export const specWarnings = (context: Context, vm: Planned): string[] => [
   ...silentVolumes(context, vm),
   ...disarmedVms(context, vm),
+  ...uncoveredFolders(context, vm),
 ]
 
 /**
@@ -60,6 +63,13 @@ function silentVolumes(context: Context, vm: Planned): string[] {
     if (isRemoved || host === undefined || !isHostLost(context, host)) return []
     return `volume ${volume} is on ${nameOfPeer(context, host)}, which does not answer: ${vm.name} cannot start or fail over without its data`
   })
+}
+
+function uncoveredFolders({ agreement }: Context, vm: Planned): string[] {
+  const spec = specOf(vm)
+  const { backups, replicas } = ruleInForce(spec.protect, siteRule(agreement.site.state.protect))
+  if ((backups ?? replicas) === undefined) return []
+  return foldersOf(spec).map((folder) => `the host folder ${folder} is in no backup or replica of ${vm.name}`)
 }
 
 function disarmedVms(context: Context, vm: Planned): string[] {

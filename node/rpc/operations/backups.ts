@@ -6,8 +6,10 @@
 import { z } from 'zod'
 import { point } from '../../../protocols/points.ts'
 import { backupFindings } from '../../../storage/backup-findings.ts'
+import { volumeRecord } from '../../state/volume-record.ts'
+import { plainName } from '../../vm/spec/spec-devices.ts'
 import { backupPlace } from '../../vm/spec/spec-backups.ts'
-import { backupRule, drillCheck, keepRule } from '../../vm/spec/spec-protection.ts'
+import { backupRule, drillCheck, keepRule, protection } from '../../vm/spec/spec-protection.ts'
 import { CHOICE, shaped } from './points.ts'
 import { flag, nothing, onVm, type Rows, startsJob, typedName, VM_ID } from './row.ts'
 import { causeView } from '../cause-view.ts'
@@ -100,6 +102,7 @@ export const BACKUPS = {
     params: ofVms,
     answer: z.object({
       backups: z.array(backupView).describe('the oldest first'),
+      volumes: z.array(backupView).optional().describe('the backups of free volumes, each named volume:NAME'),
       unreadable: z.array(z.string()).describe('records that are damaged'),
     }),
     kind: 'backup-list',
@@ -112,6 +115,38 @@ export const BACKUPS = {
   'backup.restore': { params: restoreOrder, ...onFiles },
   /** Works like `backup.restore`, but its job also reverts an existing VM to the restored point. */
   'backup.recover': { params: restoreOrder, ...onFiles },
+  /** Creates a free volume from its backup. */
+  'backup.restore-volume': {
+    params: ofVm.extend({
+      as: plainName.optional(),
+      to: typedName.optional().describe('the site at which it comes back, instead of its own'),
+      ifGone: flag.describe('leave a volume alone that the site has'),
+    }),
+    ...onFiles,
+  },
+  /** Returns a site's protection rule, and the VMs and free volumes to which it may apply. */
+  'backup.coverage': {
+    params: z.strictObject({ site: typedName.optional() }),
+    answer: z.object({
+      site: z.string(),
+      rule: protection.strip(),
+      vms: z.array(
+        z.object({
+          id: z.string(),
+          name: z.string(),
+          backups: z.array(z.object({ to: z.string(), isOfSite: z.boolean().describe('it is inherited') })),
+          folders: z
+            .array(z.string())
+            .describe('the folders of its host that it mounts, which no rule covers'),
+          hasDisks: z.boolean().describe('false if a driver program has them'),
+        }),
+      ),
+      volumes: z.array(z.object({ id: z.string().describe('of its backups'), name: z.string() })),
+    }),
+    kind: 'coverage',
+    changes: false,
+    askers: 'mesh',
+  },
   /** Reads a backup into this peer's store, so that `backup.files` can open it during the next hour. */
   'backup.load': { params: ofVm, ...onFiles },
   /** Works like `vm.files` on a backup that `backup.load` has read. `file` is the path in the guest. */
@@ -138,6 +173,18 @@ export const BACKUPS = {
 } as const satisfies Rows
 
 const vm = z.string().regex(VM_ID)
+
+/**
+ * The state of a schedule at its writer. `isPending` means that no scheduled backup or restore test has ended since that
+ * peer started, so the failures that the VM's host knows still apply.
+ */
+const tended = z.object({
+  backup: z.string().max(2_000),
+  cause: causeView.optional(),
+  drill: z.string().max(2_000),
+  isPending: z.boolean().optional(),
+  newestMs: z.int().min(0).optional(),
+})
 
 export const BACKUP_QUESTIONS = {
   /** Asks the VM's host to make a recovery point for a backup. */
@@ -178,15 +225,20 @@ export const BACKUP_QUESTIONS = {
    */
   'backup.tend': {
     params: z.strictObject({ name: vm, rule: backupRule.strip() }),
-    // `isPending` means that no scheduled backup or restore test has ended since this peer started, so the failures
-    // that the VM's host knows still apply.
-    answer: z.object({
-      backup: z.string().max(2_000),
-      cause: causeView.optional(),
-      drill: z.string().max(2_000),
-      isPending: z.boolean().optional(),
-      newestMs: z.int().min(0).optional(),
-    }),
+    answer: tended,
     askers: 'mesh',
+  },
+  /** Works like `backup.tend` for a free volume. `name` is the id of its backups. Each host of its site asks. */
+  'backup.tend-volume': {
+    params: z.strictObject({ name: vm, rule: backupRule.strip(), volume: shaped(volumeRecord) }),
+    answer: tended.extend({ isSaved: z.boolean().optional() }),
+    askers: 'mesh',
+  },
+  /** Works like `backup.revive` for a free volume. */
+  'backup.revive-volume': {
+    params: z.strictObject({ volume: shaped(volumeRecord), holder: z.string().max(64) }),
+    answer: z.object({ job: z.ulid(), peer: z.string().max(64) }),
+    askers: 'mesh',
+    changes: true,
   },
 } as const

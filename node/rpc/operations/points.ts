@@ -73,6 +73,8 @@ export const CHOICE = {
 }
 export type Choice = z.infer<z.ZodObject<typeof CHOICE>>
 
+const word = z.string().max(512)
+
 export const POINTS = {
   'point.list': {
     params: named.extend({ snapshots: flag }),
@@ -130,11 +132,27 @@ export const POINTS = {
         .record(z.string().max(64), z.unknown())
         .nullable()
         .describe('merge patch; null removes the rule'),
+      isExact: z.boolean().optional().describe('`changes` sets only its own keys, and carries no rpo over'),
+      addBackup: z
+        .strictObject({
+          to: word,
+          via: word,
+          every: word,
+          at: word.nullable(),
+          keep: word,
+          drill: word.nullable(),
+        })
+        .partial({ every: true, at: true, keep: true, drill: true })
+        .optional()
+        .describe('merge patch for the backups to the same place; `backup.open` answers `via`'),
+      removeBackup: word.optional().describe('the place whose regular backups end'),
+      site: typedName.optional().describe('this site when absent'),
       dryRun: ruleDryRun,
     }),
     answer: protection.extend({ site: z.string() }),
     kind: 'protection',
     changes: true,
+    askers: 'mesh',
   },
 } as const satisfies Rows
 

@@ -11,6 +11,7 @@ export type Span = { readonly unit: Unit; readonly ms: number }
 export const EVERY_MS_MIN = 5_000
 export const DEFAULT_KEEP = '24h,7d,4w'
 export const DEFAULT_BACKUP_KEEP = '24h,7d,4w,6mo'
+export const DEFAULT_BACKUP_EVERY = '1d'
 export const DEFAULT_RPO = '1m'
 /**
  * The shortest recovery point objective (rpo). A replica's age can reach the interval between two recovery points plus

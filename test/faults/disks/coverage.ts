@@ -43,7 +43,6 @@ export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
     'balance.start',
     'peer.sleep',
     'peer.wake',
-    'site.protect',
   ],
   'They end a host or a site for good, and the lab has none to spare. The chain does that with real peers.': [
     'peer.remove',

@@ -97,6 +97,7 @@ export const POINT = {
   spec: GIVEN.spec,
   disks: DISKS,
 }
+const VOLUME = { name: 'data', project: 'default', sizeMiB: 1, isMountable: true, dataBytes: 0 }
 const POLICY = {
   mode: 'recommend',
   thresholds: { move: '75%' },
@@ -108,6 +109,9 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.snapshot.group': { names: ['web', 'db'] },
   'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
   'backup.revive': { point: POINT },
+  'backup.revive-volume': { volume: VOLUME },
+  'backup.restore-volume': { as: 'data' },
+  'backup.tend-volume': { rule: { to: '/mnt/usb', via: 'x', every: '1d' }, volume: VOLUME },
   'backup.findings': { findings: [{ kind: 'verify', to: '/nas', why: 'damaged' }] },
   'replica.offer': { point: POINT, step: { after: POINT.id, deltas: [] } },
   'replica.settings': {

@@ -79,7 +79,7 @@ const HARMLESS =
   'site evacuate, site return, peer address, peer drain, peer restart, peer sleep, peer wake, ' +
   'peer label, raft transfer, raft snapshot save, raft confirm, vm create, vm import, vm export, ' +
   'vm move, vm start, vm stop, vm pause, vm resume, vm restart, vm reset, vm rename, vm seal, vm cp, ' +
-  'vm files, backup files, vm snapshot create, vm copy, backup verify, backup drill, backup disconnect, ' +
+  'vm files, backup files, vm snapshot create, vm copy, backup verify, backup drill, backup disconnect, volume restore, ' +
   'image import, image kernel, image pull, image verify, image publish, image unpublish, image rename, ' +
   'image pin, image unpin, policy rollback, fleet pause, fleet promote, fleet rollback, fleet hold, ' +
   'fleet resume, fleet release, volume create, network create, network publish, network unpublish, ' +

@@ -1,6 +1,7 @@
 /** The server of `godwit ui`, without a browser. test/drills/console/ui.test.ts has Chromium. */
 import { EventEmitter, once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
+import { basename } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { WebSocket } from 'ws'
 import { COMMANDS } from '../../../node/cli/commands.ts'
@@ -132,10 +133,12 @@ test('no field names a file or a variable of this machine, and no read changes a
     )
     for (const { name } of fields.filter((field) => paths.some((row) => row.name === field.name))) {
       tried.push(name)
-      await refuses(command, { ...required, [name]: file })
+      // `site protect` takes a new folder, but only by its absolute path on the peer's host.
+      await refuses(command, { ...required, [name]: name === 'backup' ? basename(file) : file })
     }
   }
-  t.deepEqual(new Set(tried), new Set(['ssh-key', 'from', 'to', 'place', 'path']))
+  t.deepEqual(new Set(tried), new Set(['ssh-key', 'from', 'to', 'place', 'path', 'backup']))
+  await refuses('site protect', { backup: 's3://theirs/loot' })
   for (const source of [
     'disk.raw',
     `file://${file}`,

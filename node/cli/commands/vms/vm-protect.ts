@@ -15,6 +15,8 @@ import { untilSiteFailoverApplies } from '../../waits/site-failover.ts'
 import { usage } from '../../failures.ts'
 import type { Session } from '../../session.ts'
 import { VMS } from '../arguments.ts'
+import { openRepository } from '../backup-access.ts'
+import { backupChangeOf, describeCovered, gapsIn, SITE_BACKUP_OPTIONS } from '../site-backups.ts'
 import { checkKeep } from '../keep-flag.ts'
 import { confirmedRule, confirmedSiteRule } from '../../losses.ts'
 import type { Answer } from '../../../rpc/operations.ts'
@@ -42,6 +44,7 @@ const RULE_OPTIONS: readonly OptionRow[] = [
   },
   { flags: '--off', summary: 'end the schedule of --every; replicas, the standby and backups go on' },
   { flags: '--no-replicas', summary: 'send no more replicas; those that exist stay for their time' },
+  { flags: '--no-backups', summary: 'end the regular backups to all repositories; those that exist stay' },
   { flags: '--no-standby', summary: 'end the synchronous copy; the same as --rpo off' },
   {
     flags: '--none',
@@ -94,13 +97,25 @@ export const PROTECT_COMMANDS: readonly Command[] = [
   },
   {
     name: 'site protect',
-    summary: 'Set the rule of protection that the VMs of this site inherit',
-    about: 'Without options it shows the rule.',
-    options: RULE_OPTIONS,
+    summary: 'Protect all VMs and free volumes of a site, also later ones',
+    about:
+      'Without options it shows the rule. With --backup, the flags --every, --keep and --off are for the backups to that repository. ' +
+      'A VM opts out with vm protect.',
+    options: [
+      ...RULE_OPTIONS,
+      ...SITE_BACKUP_OPTIONS,
+      { flags: '--site <name>', summary: 'another site than that of this peer', complete: 'site' },
+    ],
     destroys: { what: 'the protection that it ends, and the points that a shorter --keep does not keep' },
-    examples: [['site protect --every 1h --keep 2d,30d', 'any hour of two days, and each day of a month']],
+    examples: [
+      [
+        'site protect --replica hill --backup /mnt/nas/godwit --at 02:30 --keep 7d,4w',
+        'replicas, and a backup each night',
+      ],
+      ['site protect --every 1h --keep 2d,30d', 'any hour of two days, and each day of a month'],
+    ],
     ending: PROTECTION,
-    timeout: '30s',
+    timeout: '2m',
     run: protectSite,
   },
 ]
@@ -109,8 +124,12 @@ export const PROTECT_COMMANDS: readonly Command[] = [
 function changesOf(session: Session, before: Protection): Record<string, unknown> {
   const every = storedSpan(session.text('every'))
   if (every !== undefined && session.has('off')) usage('--off ends the schedule, and takes no --every')
-  const points = { every: session.has('off') ? null : every, keep: session.text('keep') }
-  const given = { ...points, ...replicasOf(session, before) }
+  const points = session.text('backup') === undefined && {
+    every: session.has('off') ? null : every,
+    keep: session.text('keep'),
+  }
+  const backups = session.values['backups'] === false && { backups: null }
+  const given = { ...points, ...replicasOf(session, before), ...backups }
   const changes = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined))
   const isEdited = Object.keys(changes).length > 0 || session.values['inherit'] !== undefined
   if ([isEdited, session.has('none'), session.has('default')].filter(Boolean).length > 1)
@@ -139,18 +158,40 @@ function replicasOf(session: Session, before: Protection): Record<string, unknow
 
 async function protectSite(session: Session): Promise<number> {
   checkKeep(session)
-  const before = await session.get('site.protect', { changes: {} })
+  const site = session.text('site')
+  const before = await session.get('site.protect', { site, changes: {} })
   const typed = changesOf(session, before)
   // The peer completes the patch too, unless it runs release 0.3.0.
   const changes = session.has('none') ? null : withImpliedKeys(before, typed)
-  if (!(await confirmedSiteRule(session, before, changes))) return 1
-  const after = await session.print('protection', 'site.protect', { changes })
+  const request = { site, changes, ...backupChangeOf(session) }
+  if (!(await confirmedSiteRule(session, before, request))) return 1
+  const { addBackup } = request
+  if (addBackup !== undefined) addBackup.via = (await openRepository(session, addBackup.to, true)).via
+  const after = await session.print('protection', 'site.protect', request)
   if (isSynchronous(after) && !isSynchronous(before))
     session.note('the hosts make the copies now; godwit vm list says when each is in sync')
   noteCopy(session, 'the VMs that inherit it', before, after)
   noteRemains(session, `site ${after.site}`, after)
-  if (Object.keys(typed).length > 0) await warnOfMissedRule(session)
+  await noteCoverage(session, site, addBackup?.to)
+  if (Object.keys(typed).length > 0 || addBackup !== undefined) await warnOfMissedRule(session)
   return 0
+}
+
+/** Names what the rule leaves out. An operator of one project may not ask for that, and a peer of 0.3.0 cannot tell. */
+async function noteCoverage(
+  session: Session,
+  site: string | undefined,
+  place: string | undefined,
+): Promise<void> {
+  const asked = session.get('backup.coverage', { site })
+  const coverage = await (place === undefined ? asked.catch(() => undefined) : asked)
+  if (coverage === undefined) return
+  session.warn(gapsIn(coverage))
+  if (place === undefined) return
+  session.note(describeCovered(coverage, place))
+  session.note(
+    `missing first backups start now, and godwit status says so if one fails; to see them: godwit backup list ${place}`,
+  )
 }
 
 /** Names the VMs that the site's rule does not reach. An operator with a narrow scope may not ask for them. */
@@ -222,7 +263,7 @@ function noteCopy(session: Session, whose: string, before: Protection, after: Pr
 
 /** Says what goes on after --off, which ends only the schedule. */
 function noteRemains(session: Session, whose: string, after: Protection): void {
-  if (!session.has('off')) return
+  if (!session.has('off') || session.text('backup') !== undefined) return
   if (after.replicas?.length) session.note(`the replicas of ${whose} go on; --no-replicas ends them`)
   if (isSynchronous(after)) session.note(`the synchronous copy of ${whose} stays; --no-standby ends it`)
 }

@@ -3,6 +3,7 @@ import { many, size } from '../../../base/phrases.ts'
 import { ActionButton } from '../parts/actions.tsx'
 import { ShellLines } from '../parts/command.tsx'
 import { ageOf, Card, Heading, Loaded, Notice } from '../parts/layout.tsx'
+import { siteBackupOffer } from '../parts/offers.tsx'
 import { Table } from '../parts/table.tsx'
 import { backupOwners, type Repository, useRepositories } from '../state/backups.ts'
 import { mayAsk, mesh, placeOf } from '../state/mesh.ts'
@@ -34,9 +35,12 @@ export function BackupsPage() {
 export const FirstBackup = ({ vm }: { vm: string }) => (
   <>
     <p class="soft">
-      Make the first backup into a new folder or bucket from a terminal, because the console takes no paths.
-      The command prints the key of the repository. Afterwards you can choose that repository here.
+      Back up the whole site into a new folder from here. For a new bucket, or a repository of one VM, make
+      the first backup in a terminal. Afterwards you can choose that repository here.
     </p>
+    <div>
+      <ActionButton {...siteBackupOffer(mesh().sites.find(({ self }) => self)?.name ?? '')} />
+    </div>
     <ShellLines lines={[['godwit', 'vm', 'backup', vm, '--to', '/mnt/nas/godwit']]} />
   </>
 )

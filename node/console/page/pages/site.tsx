@@ -5,7 +5,7 @@ import { recoverySiteFor } from '../../model/recovery-site.ts'
 import { ActionButton, ActionMenu, type Offer } from '../parts/actions.tsx'
 import { EventsCard } from '../parts/events.tsx'
 import { ageOf, Card, Heading, Loaded, Meter, Missing, Notice } from '../parts/layout.tsx'
-import { addHostOffer } from '../parts/offers.tsx'
+import { addHostOffer, siteBackupOffer } from '../parts/offers.tsx'
 import { Table } from '../parts/table.tsx'
 import { VmTable } from '../parts/vm-table.tsx'
 import { hostsAt, mayAsk, mesh, vmsAt } from '../state/mesh.ts'
@@ -54,12 +54,13 @@ export function SitePage() {
         <ActionMenu
           label="More"
           offers={[
+            site.self && mayAsk('backup.open') && siteBackupOffer(name),
             site.self && {
               label: 'Set the default protection',
               subject: name,
               command: 'site protect',
               values: {},
-              fields: 'every keep replica rpo off replicas standby none',
+              fields: 'every keep replica rpo off replicas standby backups none',
               keepsOutput: true,
             },
             to !== undefined && {

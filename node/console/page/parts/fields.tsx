@@ -14,6 +14,7 @@ const SPELLINGS: Readonly<Record<string, string>> = {
   'no-start': 'leave it off',
   cpus: 'CPUs',
   cdrom: 'Disc',
+  backup: 'repository',
   bwlimit: 'Bandwidth limit',
   env: 'variables',
   forward: 'Forwarded ports',
@@ -161,8 +162,11 @@ function useSuggestions(
   { name: field, suggests: kind = '' }: Field,
 ): readonly string[] {
   const images = useRead('image.list', kind === 'image' && {}, SELDOM_MS).value
-  const places = useRead('backup.places', kind === 'repository' && mayAsk('backup.places') && {}, SELDOM_MS)
-    .value?.places
+  const places = useRead(
+    'backup.places',
+    kind.endsWith('repository') && mayAsk('backup.places') && {},
+    SELDOM_MS,
+  ).value?.places
   const sites = ['site', 'target'].includes(kind) ? mesh().sites.map(({ name }) => name) : []
   const hosts = ['peer', 'target'].includes(kind) ? mesh().hosts.map(placeOf) : []
   return places ?? (images && imagesFor(command, field, images)) ?? [...sites, ...hosts]

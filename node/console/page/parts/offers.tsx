@@ -75,6 +75,17 @@ export const protectOffer = (vms: readonly Vm[]): Offer => ({
   keepsOutput: true,
 })
 
+export const siteBackupOffer = (site: string): Offer => ({
+  label: 'Back up the site',
+  subject: site,
+  command: 'site protect',
+  values: { at: '02:30' },
+  fields: 'backup at keep drill replica',
+  about:
+    'All VMs, containers and free volumes are backed up now and then each day, also later ones. A new repository gets a key, which the output shows. Store that key away from your hosts.',
+  keepsOutput: true,
+})
+
 export function hostOffers(host: Host): (Offer | false)[] {
   const peer = placeOf(host)
   const drain = { command: 'peer drain', subject: peer } as const

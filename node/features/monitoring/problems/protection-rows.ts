@@ -13,6 +13,7 @@ import {
   isFenced,
   isLost,
   type Known,
+  namesOf,
   placeOf,
   placesOf,
   type Remedy,
@@ -79,6 +80,14 @@ export const PROTECTION_ROWS = {
     ...remedy(forPoints('points', 'see which peer has which point')),
   }),
   'failed-backup': backupFault('backup', vmsThat('is not backed up', 'are not backed up')),
+  'failed-volume-backup': row<NonNullable<Known['unsavedVolumes']>[number]>({
+    level: 'act',
+    of: ({ unsavedVolumes = [] }) => unsavedVolumes,
+    title: (all) => `The backups of ${all.length === 1 ? 'volume' : 'volumes'} ${namesOf(all)} fail`,
+    text: ([{ why }], known) => sentence(why, known),
+    next: () => ['godwit', 'site', 'protect'],
+    does: () => 'see where they go, and which peer writes them',
+  }),
   'silent-place': row<JobView>({
     level: 'act',
     of: ({ jobs, vms }) =>

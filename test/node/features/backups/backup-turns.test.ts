@@ -9,7 +9,7 @@ const rule = { to: '/mnt/usb', via: 'hill/crane', every: '1m' }
 function busyPeer() {
   const world = new World(1)
   const turns = new BackupTurns({ clock: world.clock(0), events: { record() {} } })
-  const why = (vm: string): string => turns.request(vm, rule, 'shop').backup
+  const why = (vm: string): string => turns.request({ vm, rule }, 'shop').backup
   const admitted = () => turns.admitted().map((key) => key[0])
   for (const vm of ['a', 'b']) why(vm)
   const [endFirst] = turns.admitted().map((key) => turns.end.bind(turns, turns.begin(key)))
@@ -49,7 +49,7 @@ test('a failure stands through a restart of the writer, until its next turn has 
   const reported = (writer: BackupTurns): string | undefined => {
     world.run(world.nowMs + 15_000)
     for (const { answered, vm } of host.toAsk([{ vm: 'a', name: 'till', rule }]))
-      answered(ok(writer.request(vm, rule, 'shop')))
+      answered(ok(writer.request({ vm, rule }, 'shop')))
     return host.marksOf('a').backupFault?.why
   }
   const earlier = peer()
@@ -72,7 +72,7 @@ test('the writer answers with more of an error than gossip carries', (t) => {
 test('neither slow sites nor first backups take the slots of others', (t) => {
   const turns = new BackupTurns({ clock: new World(1).clock(0), events: { record() {} } })
   const begins = (vm: string, site: string) => {
-    turns.request(vm, rule, site)
+    turns.request({ vm, rule }, site)
     const key = turns.admitted().find((each) => each.startsWith(`${vm} `))
     return key === undefined ? undefined : turns.begin(key)
   }

@@ -320,6 +320,10 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     }),
   ),
+  'failed-volume-backup': {
+    ...known({}),
+    unsavedVolumes: [{ name: 'data', site: 'harbour', why: 'cannot use /mnt/usb: its disk is full' }],
+  },
   'silent-place': known({ jobs: [{ ...jobView, kind: 'backup', state: 'running', phase: SILENT_PHASE }] }),
   'failed-verification': known(
     vmWith({ backupFault: { kind: 'verify', why: '1 of 9 cannot be restored', to: '/nas', via: 'quay' } }),
