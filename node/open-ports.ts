@@ -316,6 +316,8 @@ async function openAll(
     ...(config.upgrade.signers.length > 0 && {
       upgrades: (await import('./drivers/common/package-upgrades.ts')).packageUpgrades(config, images),
     }),
+    callUrl: (url, done) =>
+      answer(done, async () => (await import('./observation/alerts/webhook.ts')).callUrl(url)),
     load: (module, done) => answer(done, async () => module()),
     secrets: {
       ...secrets,

@@ -90,6 +90,8 @@ export type Ports = {
   readonly diagnose?: (profileMs: number, done: Done<Record<string, string>>) => void
   /** The targets to which alerts are sent; absent if the configuration names none. */
   readonly alertTargets?: readonly AlertTarget[]
+  /** Requests a URL with GET, and fails unless the server accepts that in time. The failure contains no part of the URL. */
+  readonly callUrl: (url: string, done: Done<void>) => void
   /** Makes trace spans. It is absent if the configuration has no `traces.endpoint`. */
   readonly spans?: Spans
   /** Runs the administrator's placement program. It is absent if the configuration has no `placement.command`. */

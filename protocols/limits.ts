@@ -638,6 +638,10 @@ export const FORMER_HOMES_MAX = 4
 export const BACKUP_FINDINGS_MAX = 8
 /** The most VMs about whose backups a peer keeps findings. Each costs a request a minute. */
 export const FINDING_VMS_MAX = 1_024
+/** The most URLs that a writer of backups calls. That allows one for each site of the largest mesh. */
+export const BACKUP_PINGS_MAX = 4_096
+/** The longest URL that is called after backups, which is what web servers commonly accept. */
+export const PING_URL_MAX = 2_048
 /** The most replicas of one VM that a holder accepts, which is half of POINTS_LISTED_MAX. */
 export const REPLICAS_KEPT_MAX = 32_768
 /** A backup repository that answers no request for this long is reported. A disk that sleeps wakes up sooner. */

@@ -26,7 +26,7 @@ import type { HostFacts } from '../node/observation/history/host-facts.ts'
 import { forwardsOf, type Listener } from '../node/vm/forwards.ts'
 import { printGeneration } from '../protocols/epoch.ts'
 import type { Engine } from '../protocols/move/messages.ts'
-import { ok, failed } from '../protocols/outcome.ts'
+import { ok, failed, type Outcome } from '../protocols/outcome.ts'
 import type { Abilities, FailedCheck } from '../protocols/telemetry/messages.ts'
 import { withSum } from '../storage/checksums.ts'
 import { key } from '../storage/keyspace.ts'
@@ -138,6 +138,8 @@ export class SimHost {
   readonly failing = new Set<string>()
   /** Where the peer sends alerts, from its next start on. */
   alertTargets: readonly AlertTarget[] | undefined
+  /** Stands for the web server of each URL that the peer calls. */
+  onCall: (url: string) => Outcome<void> = () => ok(undefined)
   /** What a look at a running guest of this host finds. */
   lifeOf: (vm: string) => Partial<GuestLife> = () => ({ sign: 'agent' })
   /** The host's support for upgrades, or undefined if its configuration has no `upgrade.signers`. */
@@ -548,6 +550,7 @@ export class SimHost {
       images: simImageFiles(this.#world, this.#images, stores),
       userData: new SimUserData(this.#world, this.userData),
       backups: new SimBackups({ life, places: this.#places, known: this.#knownPlaces, stores }),
+      callUrl: (url, done) => void life.clock.after(1, () => done(this.onCall(url))),
       gateway: nothingOutside(this.#world),
       snapshots: {
         save: (path, bytes, done) => {

@@ -94,6 +94,7 @@ export const KEYSPACE = {
     prefix: 'finding/',
     what: "what this peer's backups, verifications and drills have found wrong",
   },
+  ping: { prefix: 'ping/', what: 'URLs that this peer calls after a complete run of scheduled backups' },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   incomplete: {
     prefix: 'incomplete/',

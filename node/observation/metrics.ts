@@ -109,6 +109,16 @@ const rows = {
     OF_VM,
     'Age of the newest recovery point of a VM that another peer holds.',
   ),
+  godwit_vm_backup_age_seconds: gauge(
+    'seconds',
+    OF_VM,
+    'Age of the newest backup of a VM in the repositories of its schedules. +Inf while they fail and have no usable backup.',
+  ),
+  godwit_vm_drill_age_seconds: gauge(
+    'seconds',
+    OF_VM,
+    'Age of the newest drill of a VM in those repositories. +Inf after a failed drill, and no value before the first.',
+  ),
   godwit_vm_unprotected: gauge(
     '',
     OF_VM,

@@ -321,6 +321,7 @@ export const vmView = z.object({
         holder: z.string(),
         atMs: z.number(),
         isCurrent: z.boolean().optional(),
+        drilledMs: z.number().optional(),
         isRemote: z.boolean().optional(),
         isUnconfirmed: z.boolean().optional(),
       }),

@@ -45,11 +45,13 @@ export function* refreshLoad(context: Context, sites: readonly string[]): Routin
 }
 
 /**
- * Refreshes the digests of the sites that have replicated VMs. Like load, the time of a VM's newest replica is not
+ * Refreshes the digests of the sites whose VMs have replicas or backups. Like load, the time of a VM's newest copy is not
  * published by an idle site.
  */
 export function refreshReplicas(context: Context): Routine {
   const hasReplicas = (site: string): boolean =>
-    context.observation.digest(site)?.digest.vms.some(({ safeAt }) => safeAt !== undefined) === true
+    context.observation
+      .digest(site)
+      ?.digest.vms.some(({ copies, safeAt }) => (safeAt ?? copies) !== undefined) === true
   return refreshLoad(context, Object.keys(context.agreement.mesh.state.sites).filter(hasReplicas))
 }

@@ -288,6 +288,8 @@ const vmMarks = {
         atMs: counter,
         /** Whether the VM has been off since that point. */
         isCurrent: optional(boolean),
+        /** The time of the last drill in a backup's repository, unless that drill has failed. */
+        drilledMs: optional(counter),
         /** Whether the copy is in a bucket, and so on no host. */
         isRemote: optional(boolean),
         /** Whether it cannot be confirmed at present, as after a restart, or while a repository has a fault. */

@@ -36,7 +36,7 @@ const EVACUATION = readScript(`
 /** An errand seldom lasts until the first backup of its free volume is written. */
 const FREE_VOLUME = readScript(`
 20 office-1$ godwit volume create hill/album --size 1MiB --image base
-25 office-1$ godwit site protect --site hill --backup /vault --every 30s --plain
+25 office-1$ godwit site protect --site hill --backup /vault --every 30s --plain --ping https://monitor.example/nightly
 60 office-1$ godwit volume delete hill/album --yes
 65 office-1$ godwit volume restore hill/album --from /vault --plain
 `)

@@ -102,6 +102,7 @@ function questions(
       params: { name: 'none', path: join(path, 'missing') },
       refused: [hasGuestfish() ? 'BACKUP_PLACE' : 'TOOL_MISSING'],
     },
+    'backup.ping': { params: { path: join(path, 'missing'), url: null } },
     'site.protect': { params: { changes: {} }, refused: ['FEATURE_OFF'] },
     'vm.snapshot.group': { params: { names: ['none', 'nor'], snapshot: 'x' }, refused: ['NOT_FOUND'] },
     'vm.import': {

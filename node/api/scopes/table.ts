@@ -262,7 +262,10 @@ export const RULES: readonly Rule[] = [
     ['backup.open', 'backup.list', 'backup.create', 'backup.restore', 'backup.recover'],
     [mesh.wholeMesh],
   ),
-  wholeMesh(['backup.places', 'backup.disconnect', 'backup.load', 'backup.files'], [mesh.wholeMesh]),
+  wholeMesh(
+    ['backup.places', 'backup.disconnect', 'backup.ping', 'backup.load', 'backup.files'],
+    [mesh.wholeMesh],
+  ),
   wholeMesh(['backup.verify', 'backup.prune', 'backup.drill', 'backup.restore-volume'], [mesh.wholeMesh]),
   wholeMesh(['network.route', 'site.overdraw', 'recovery-key.show'], [mesh.wholeMesh]),
 

@@ -316,6 +316,12 @@ export const EVENTS = {
     'vm',
     ({ name, place }) => `the backups of ${name} to ${place} work again`,
   ),
+  'backup-ping-failed': row<Why & { place: string }>(
+    'warn',
+    'backup',
+    'place',
+    ({ place, why }) => `the backups to ${place} could not be reported to their monitor: ${why}`,
+  ),
   'drill-passed': row<Vm & { place: string; point: string }>(
     'info',
     'drill',

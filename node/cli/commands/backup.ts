@@ -12,6 +12,7 @@ import { ACCESS, NEW, openRepository, PLACE, placeOf, SAVED_VM, WHERE } from './
 import { BACKUP_FILES } from './vms/vm-files.ts'
 import { DETACH, runJob } from './job.ts'
 import { checkKeep, refuseMisreadKeep } from './keep-flag.ts'
+import { checkPing, PING, setPing } from './ping-flag.ts'
 import { backupTermsOf, CHOICE_OPTIONS, choiceOf, GONE_VM_OPTIONS, restoreBackup } from './vms/vm-restore.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
 import { confirmedRule } from '../losses.ts'
@@ -51,6 +52,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       },
       { flags: '--drill <duration>', summary: 'with --every: start the newest without a network this often' },
       CHECK,
+      PING,
       {
         flags: '--no-freeze',
         summary: 'do not ask its agent to freeze its file systems; for all backups: vm set',
@@ -240,6 +242,14 @@ async function backUp(session: Session): Promise<number> {
   if (unfrozen && every !== undefined)
     usage('--no-freeze is for one backup', `godwit vm set ${name} --no-freeze`)
   if (every === undefined && (keep ?? drill) !== undefined) usage('--keep and --drill need --every')
+  if (session.text('ping') !== undefined && every === undefined) usage('--ping needs --every')
+  // Each VM would call the URL, and so hide the failure of the others.
+  if (session.names.length > 1 && (session.text('ping') ?? 'off') !== 'off')
+    usage(
+      '--ping is for one VM',
+      'godwit site protect --backup REPOSITORY --ping URL reports a run of all VMs',
+    )
+  checkPing(session)
   if (drill === undefined && check !== undefined) usage('--check needs --drill')
   if (
     [every !== undefined, session.has('off'), choice !== undefined || session.has('point')].filter(Boolean)
@@ -282,6 +292,7 @@ async function setRule(
     name,
     ...(addBackup ? { addBackup } : { removeBackup: to }),
   })
+  if (terms) await setPing(session, { path: to, name: vm.id })
   const rules = backups.map((rule) => ({ vm: vm.name, ...rule }))
   const isEmptyTable = rules.length === 0 && session.isText && !session.output.isBrief
   if (isEmptyTable) session.noteLast(`no more backups of ${name} to ${to} are scheduled`)

@@ -7,6 +7,7 @@ import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { ACCESS, NEW, placeOf, WHERE } from './backup-access.ts'
+import { checkPing, PING } from './ping-flag.ts'
 
 export const SITE_BACKUP_OPTIONS: readonly OptionRow[] = [
   {
@@ -19,6 +20,7 @@ export const SITE_BACKUP_OPTIONS: readonly OptionRow[] = [
     flags: '--drill <duration>',
     summary: "with --backup: start each VM's newest backup as a test this often, or off",
   },
+  PING,
   ...ACCESS,
   NEW,
 ]
@@ -27,6 +29,7 @@ export const SITE_BACKUP_OPTIONS: readonly OptionRow[] = [
 const OF_REPOSITORY = {
   at: '--at',
   drill: '--drill',
+  ping: '--ping',
   keyFile: '--key-file',
   plain: '--plain',
   endpoint: '--endpoint',
@@ -43,6 +46,7 @@ export function backupChangeOf(session: Session): Pick<Params<'site.protect'>, '
       '--none and --no-backups take no --backup',
       '--backup REPOSITORY --off ends the backups to one repository',
     )
+  checkPing(session)
   const to = placeOf(session, typed)
   const [every, keep] = [storedSpan(session.text('every')), session.text('keep')]
   if (session.has('off'))

@@ -62,7 +62,7 @@ export const ACTIONS = {
   'network unpublish': { needs: 'network.unpublish', flags: 'host' },
   'peer drain': { needs: 'peer.drain', flags: 'move-vms to undo move-back' },
   'peer wake': { needs: 'peer.wake' },
-  'site protect': { needs: 'site.protect', flags: `${RULE} backup at drill backups` },
+  'site protect': { needs: 'site.protect', flags: `${RULE} backup at drill ping backups` },
   'site witness': { needs: 'site.witness', flags: 'remove' },
   'site recover': { needs: 'site.recover', flags: 'to drill force early recover-mesh map-bridge' },
   'site evacuate': { needs: 'site.evacuate', flags: 'to map-bridge bwlimit' },

@@ -17,7 +17,7 @@ import { backoffMs } from '../../base/tasks.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import { parseSpan } from '../../vm/protection/protection.ts'
 import type { BackupRule } from '../../vm/spec/spec-protection.ts'
-import type { VmMarks } from '../../vm/vm-marks.ts'
+import type { ConfirmedCopy, VmMarks } from '../../vm/vm-marks.ts'
 import { because, type Cause } from '../../../protocols/causes.ts'
 import { forGossip, reasonOf } from '../../base/reasons.ts'
 import { shortened } from '../../base/text.ts'
@@ -39,6 +39,7 @@ type Whys = { readonly backup: string; readonly drill: string; readonly cause?: 
 type Answer = Whys & {
   readonly isPending?: boolean | undefined
   readonly newestMs?: number | undefined
+  readonly drilledMs?: number | undefined
   readonly isSaved?: boolean | undefined
 }
 /** What is backed up, and by which rule. For a free volume, `vm` is the id of its backups (free-volumes.ts). */
@@ -57,6 +58,7 @@ type Asking = {
   failure?: Failure | undefined
   isAnswered?: boolean
   newestMs?: number | undefined
+  drilledMs?: number | undefined
 }
 
 type Turn = {
@@ -65,6 +67,10 @@ type Turn = {
   drillWhy: string
   /** The time of the newest backup that the repository had at the last look. */
   newestMs?: number | undefined
+  /** When the newest scheduled backup at the last look was stored, and from when its successor counts as overdue. */
+  scheduled?: { readonly storedMs: number; readonly overdueMs: number } | undefined
+  /** The time of the last drill, unless it has failed. */
+  drilledMs?: number | undefined
   /** Whether the repository had no backup of the VM at the last look. */
   isFirst: boolean
   /** Whether the repository had the present content of a free volume at the last look. */
@@ -159,11 +165,14 @@ export class BackupTurns {
    * Returns the newest backup of a VM of this host in a rule's repository, unless its last drill has failed. It is unconfirmed
    * while its writer has not answered, or has a fault.
    */
-  newestOf(vm: VmId, rule: BackupRule): { atMs: number; isUnconfirmed?: boolean } | undefined {
-    const { isAnswered, newestMs, whys } = this.#asking.get(askingKey({ vm, rule })) ?? {}
+  newestOf(
+    vm: VmId,
+    rule: BackupRule,
+  ): Pick<ConfirmedCopy, 'atMs' | 'drilledMs' | 'isUnconfirmed'> | undefined {
+    const { drilledMs, isAnswered, newestMs, whys } = this.#asking.get(askingKey({ vm, rule })) ?? {}
     if (whys?.drill) return undefined
-    if (!isAnswered || whys?.backup) return { atMs: newestMs ?? 0, isUnconfirmed: true }
-    return newestMs === undefined ? undefined : { atMs: newestMs }
+    if (!isAnswered || whys?.backup) return { atMs: newestMs ?? 0, drilledMs, isUnconfirmed: true }
+    return newestMs === undefined ? undefined : { atMs: newestMs, drilledMs }
   }
 
   /** Returns the free volumes of this site whose backups fail. */
@@ -214,7 +223,11 @@ export class BackupTurns {
     asking.nextMs = nowMs + (isSaved ? Math.min(SAVED_ASK_MS, everyMs) : askMsOf(rule))
     asking.failure = outcome.ok ? undefined : outcome.failure
     if (outcome.ok && !outcome.value.isPending)
-      Object.assign(asking, { isAnswered: true, newestMs: outcome.value.newestMs })
+      Object.assign(asking, {
+        isAnswered: true,
+        newestMs: outcome.value.newestMs,
+        drilledMs: outcome.value.drilledMs,
+      })
     if (outcome.ok)
       Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs: nowMs })
     // If the peer that writes the backups has left the mesh, that is reported at once, without waiting for SILENT_MS.
@@ -277,6 +290,7 @@ export class BackupTurns {
       isPending,
       ...(turn.isSaved === true && !isChanged && backup === '' && { isSaved: true }),
       ...(turn.newestMs !== undefined && { newestMs: turn.newestMs }),
+      ...(turn.drilledMs !== undefined && { drilledMs: turn.drilledMs }),
     }
   }
 
@@ -286,6 +300,28 @@ export class BackupTurns {
     return [...this.#turns.keys()]
       .filter((key) => key.slice(key.indexOf(' ')) === suffix)
       .map((key) => key.slice(0, -suffix.length))
+  }
+
+  /** Returns when the newest scheduled backup was stored, or undefined if there is none, or the next fails or is overdue. */
+  currentMs(vm: VmId, place: string): number | undefined {
+    const { isSaved, scheduled, why } = this.#turns.get(`${vm} ${place}`) ?? {}
+    const isInTime = isSaved === true || this.#clock.wallMs() < (scheduled?.overdueMs ?? 0)
+    return why === '' && isInTime ? scheduled?.storedMs : undefined
+  }
+
+  /**
+   * Whether a queued VM has yet to get a new backup.
+   * @param of The id of that VM, or of its site.
+   * @param known The times of the backups that do not count as new.
+   */
+  awaitsBackup(place: string, of: string, known: ReadonlyMap<VmId, number | undefined>): boolean {
+    const isOld = (vm: VmId): boolean =>
+      known.has(vm) && known.get(vm) === (this.currentMs(vm, place) ?? known.get(vm))
+    return this.#queue
+      .values()
+      .some(
+        ({ rule, site, vm, volume }) => rule.to === place && [site, vm].includes(of) && !volume && isOld(vm),
+      )
   }
 
   isFailing(): boolean {
@@ -357,7 +393,8 @@ export class BackupTurns {
   }
 
   drilled(vm: VmId, place: string, why: string): void {
-    this.#turnOf(vm, place).drillWhy = why
+    const drilledMs = why === '' ? Math.round(this.#clock.wallMs()) : undefined
+    Object.assign(this.#turnOf(vm, place), { drillWhy: why, drilledMs })
   }
 
   /**

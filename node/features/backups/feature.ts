@@ -9,6 +9,7 @@ import { BACKUP_CREATION } from './create.ts'
 import { BACKUP_DRILL } from './drill.ts'
 import { BACKUP_FILES } from './files.ts'
 import { FINDING_REPORTS, TELLING_FINDINGS } from './finding-reports.ts'
+import { BACKUP_PING_SETTINGS, BACKUP_PINGS } from './pings.ts'
 import { BACKUP_RESTORE, resumeRestore } from './restore.ts'
 import { BACKUP_REVIVAL } from './revival.ts'
 import { BACKUP_REQUESTS, BACKUP_SCHEDULE, SCHEDULED_BACKUPS } from './schedule.ts'
@@ -23,6 +24,7 @@ export const FEATURE = {
     ...BACKUP_CREATION,
     ...BACKUP_DRILL,
     ...BACKUP_FILES,
+    ...BACKUP_PING_SETTINGS,
     ...BACKUP_RESTORE,
     ...BACKUP_REVIVAL,
     ...BACKUP_SCHEDULE,
@@ -31,6 +33,6 @@ export const FEATURE = {
     ...FINDING_REPORTS,
     ...VOLUME_RECOVERY,
   },
-  loops: [BACKUP_REQUESTS, SCHEDULED_BACKUPS, TELLING_FINDINGS],
+  loops: [BACKUP_PINGS, BACKUP_REQUESTS, SCHEDULED_BACKUPS, TELLING_FINDINGS],
   interruptedJobs: { 'backup-restore': resumeRestore },
 } satisfies Feature<Context>

@@ -36,6 +36,7 @@ import { capture, describeBackup, fetchVolume, predecessors, write } from './cre
 import { drill } from './drill.ts'
 import { speakAgainst } from './findings.ts'
 import { isSaved, savableVolumes, savedFields, VOLUME_PREFIX, volumeIdOf } from './free-volumes.ts'
+import { turnEnded } from './pings.ts'
 import { inSlot } from './repository-slots.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context, Handlers } from './context.ts'
@@ -154,6 +155,7 @@ export const SCHEDULED_BACKUPS: Loop<Context> = {
     if (outcome.ok && outcome.value === 'first') return context.backupTurns.requeueAsFirst(subject)
     context.backupTurns.end(subject, outcome as Outcome<number>)
     must(outcome)
+    turnEnded(context, subject)
   },
 }
 
@@ -166,17 +168,20 @@ function* tend(context: Context, subject: DueTurn): Routine<number | 'first'> {
   const repository = repositoryAt(context, rule.to)
   const { backups } = yield* inSlot(context, rule.to, 'read', repository.list(vm))
   turn.newestMs = backups.at(-1)?.point.atMs
+  const last = lastScheduled(backups)
+  turn.scheduled = last && { storedMs: last.storedMs, overdueMs: overdueMs(context, last.storedMs, rule) }
   turn.isSaved = volume !== undefined && isSaved(volume, backups.at(-1))
   if (turn.isSaved) return Infinity
   if (backups.length === 0 && !turn.isFirst) return 'first'
-  const last = lastScheduled(backups)
   const backupInMs = dueInMs(context, last?.storedMs, rule)
   if (last === undefined || backupInMs === 0) {
     yield* runBackupJob(context, subject, backups)
     return 0
   }
-  if (rule.drill === undefined || volume !== undefined) return backupInMs
+  if (volume !== undefined) return backupInMs
   const lastDrill = yield* inSlot(context, rule.to, 'read', repository.lastDrill(vm))
+  turn.drilledMs = lastDrill?.why === '' ? lastDrill.atMs : undefined
+  if (rule.drill === undefined) return backupInMs
   turn.drillWhy = lastDrill?.why ?? turn.drillWhy
   const drillInMs = dueInMs(context, lastDrill?.atMs, { every: rule.drill })
   if (drillInMs === 0) yield* spawn(startDrill(context, subject, last, msOf(rule.drill)))
@@ -192,6 +197,15 @@ function dueInMs(
   const nowMs = ports.clock.wallMs()
   if (lastMs === undefined || lastMs > nowMs) return 0
   return Math.max(0, nextMs(lastMs, msOf(every), parseTime(at ?? ''), config.limits.wallTime) - nowMs)
+}
+
+/**
+ * Returns the time from which a backup does not count for a complete run (pings.ts). With a time of day all VMs are due
+ * together. Without one each has its own rhythm, and some VM may be due at any moment, so each gets a second interval.
+ */
+function overdueMs({ config }: Context, storedMs: number, { at, every }: BackupRule): number {
+  const minute = parseTime(at ?? '')
+  return nextMs(storedMs, msOf(every) * (minute === undefined ? 2 : 1), minute, config.limits.wallTime)
 }
 
 /** Starts a backup job and waits for its end. Fails if the job fails. */

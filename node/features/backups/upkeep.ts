@@ -15,6 +15,7 @@ import { specOf } from '../../vm/spec/stored-spec.ts'
 import { unkept } from './backup-expiry.ts'
 import { taskOf } from './backup-jobs.ts'
 import { nameOfBackup } from './free-volumes.ts'
+import { dropPings, listPings } from './pings.ts'
 import { repositoryAt } from './repository.ts'
 import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
 import type { Context, Handlers } from './context.ts'
@@ -35,8 +36,11 @@ export const BACKUP_UPKEEP = {
     return { key, isFresh, via: `${siteName}/${peerName}` }
   },
 
-  *'backup.places'({ ports: { backups } }) {
-    return { places: backups === undefined ? [] : yield* waitFor<string[]>((done) => backups.places(done)) }
+  *'backup.places'(context) {
+    const { backups } = context.ports
+    const places = backups === undefined ? [] : yield* waitFor<string[]>((done) => backups.places(done))
+    const pings = listPings(context)
+    return { places, ...(pings.length > 0 && { pings }) }
   },
 
   *'backup.disconnect'(context, { params: { path } }) {
@@ -46,6 +50,7 @@ export const BACKUP_UPKEEP = {
     yield* refuseIfScheduled(context, path)
     yield* repositoryAt(context, path).disconnect()
     context.findings.dropPlace(path)
+    yield* dropPings(context, path)
     return { place: path }
   },
 

@@ -32,6 +32,12 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
   const ratio = (percent: number | null): number | null => (percent === null ? null : percent / 100)
   const lost = (loss: Loss | undefined): number | undefined =>
     loss && lostSeconds(loss, context.ports.clock.wallMs())
+  const backupAge = (id: string, time: 'atMs' | 'drilledMs'): number | undefined => {
+    const backups = (listed.get(id)?.copies ?? []).filter(({ kind }) => kind === 'backup')
+    // A backup that its writer has not confirmed yet has the time 0.
+    const newestMs = Math.max(0, ...backups.map((each) => each[time] ?? 0))
+    return newestMs === 0 ? undefined : Math.max(0, context.ports.clock.wallMs() - newestMs) / 1_000
+  }
   return {
     godwit_host_cpu_ratio: ofHosts(({ cpu }) => ratio(cpu)),
     godwit_host_steal_ratio: ofHosts(({ steal }) => ratio(steal)),
@@ -49,6 +55,12 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
     godwit_vm_replica_age_seconds: ofVms(
       ({ id }) =>
         Math.max(0, context.ports.clock.wallMs() - Date.parse(listed.get(id)?.safeAt ?? '')) / 1_000,
+    ),
+    godwit_vm_backup_age_seconds: ofVms(
+      ({ id }) => backupAge(id, 'atMs') ?? (listed.get(id)?.backupFault && Infinity),
+    ),
+    godwit_vm_drill_age_seconds: ofVms(({ id }) =>
+      listed.get(id)?.backupFault?.kind === 'drill' ? Infinity : backupAge(id, 'drilledMs'),
     ),
     godwit_vm_unprotected: ofVms(({ id }) => Number(listed.get(id)?.unprotected !== undefined)),
     godwit_vm_copy_in_sync: ofVms(({ id }) => {

@@ -1,12 +1,14 @@
 /**
- * Posts alerts to a web service (services.ts). The whole URL is a secret, so no failure contains any part of the URL or
+ * Posts alerts to a web service (services.ts), and calls the URLs of monitors. The whole URL is a secret, so no failure contains any part of the URL or
  * of an answer.
  */
 import type { IncomingMessage } from 'node:http'
+import { refuse } from '../../../protocols/outcome.ts'
 import { webSettings } from '../../../protocols/web/host-settings.ts'
 import { bareHost, describeProxy, proxyFor, unescaped } from '../../../protocols/web/proxies.ts'
 import { describeError, request } from '../../../protocols/web/request.ts'
 import type { Service } from '../../base/config/node-config.ts'
+import { clean } from '../../base/text.ts'
 import { ANSWER_MS, NO_ANSWER, targetOf } from './sender.ts'
 import { type Post, serviceAt, SERVICES } from './services.ts'
 import type { AlertTarget } from './target.ts'
@@ -23,21 +25,40 @@ export const webhook = (text: string, key: Service = 'webhook'): AlertTarget =>
   targetOf(`alerts.${key}`, async (message) => {
     const url = new URL(text)
     const service = key === 'webhook' ? serviceAt(url) : key
-    const signal = AbortSignal.timeout(ANSWER_MS)
-    const why = await post(SERVICES[service](url, message), signal)
-      .then((answer) => refusalIn(answer, service, url))
-      .catch((error: unknown) => (signal.aborted ? NO_ANSWER : withoutHost(describeError(error), url)))
+    const why = await whyNotTaken(SERVICES[service](url, message), service)
     if (why !== undefined) throw new Error(why)
   })
 
+/** Requests a URL with GET, as Healthchecks and Uptime Kuma expect. */
+export async function callUrl(text: string): Promise<void> {
+  const why = await whyNotTaken({ url: new URL(text), headers: {} }, 'webhook')
+  if (why !== undefined)
+    refuse({ code: 'IO', path: 'the URL of --ping', why: clean(why).replaceAll('\n', ' ') })
+}
+
+/** A request without a body is a GET. */
+type Sent = Omit<Post, 'body'> & Partial<Pick<Post, 'body'>>
+
+function whyNotTaken(sent: Sent, service: Service): Promise<string | undefined> {
+  const signal = AbortSignal.timeout(ANSWER_MS)
+  return post(sent, signal)
+    .then((answer) => refusalIn(answer, service, sent.url))
+    .catch((error: unknown) => (signal.aborted ? NO_ANSWER : withoutHost(describeError(error), sent.url)))
+}
+
 /** Sends the request. A redirect is not followed, because the operator has not configured its address. */
-function post({ body, headers, url }: Post, signal: AbortSignal): Promise<IncomingMessage> {
+function post({ body, headers, url }: Sent, signal: AbortSignal): Promise<IncomingMessage> {
   const login = `${unescaped(url.username)}:${unescaped(url.password)}`
   const authorization =
     login === ':' ? {} : { authorization: `Basic ${Buffer.from(login).toString('base64')}` }
   const target = Object.assign(new URL(url), { username: '', password: '' })
   const all = { 'user-agent': 'godwit', ...headers, ...authorization }
-  return request(target, { settings: webSettings(), headers: all, body, signal })
+  return request(target, {
+    settings: webSettings(),
+    headers: all,
+    ...(body !== undefined && { body }),
+    signal,
+  })
 }
 
 async function refusalIn(answer: IncomingMessage, service: Service, url: URL): Promise<string | undefined> {

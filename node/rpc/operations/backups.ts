@@ -4,6 +4,7 @@
  * names the backup repository.
  */
 import { z } from 'zod'
+import { PING_URL_MAX } from '../../../protocols/limits.ts'
 import { point } from '../../../protocols/points.ts'
 import { backupFindings } from '../../../storage/backup-findings.ts'
 import { volumeRecord } from '../../state/volume-record.ts'
@@ -85,7 +86,19 @@ export const BACKUPS = {
   /** Lists the repositories that this peer has opened and not disconnected. */
   'backup.places': {
     params: nothing,
-    answer: z.object({ places: z.array(z.string()) }),
+    answer: z.object({
+      places: z.array(z.string()),
+      pings: z
+        .array(
+          z.object({
+            place: z.string(),
+            of: z.string().describe('the id of a site or a VM'),
+            server: z.string(),
+          }),
+        )
+        .optional()
+        .describe('the servers that this peer calls after complete runs'),
+    }),
     kind: 'backup-places',
     changes: false,
     reaches: 'files',
@@ -95,6 +108,26 @@ export const BACKUPS = {
     params: atPlace,
     answer: z.object({ place: z.string() }),
     kind: 'backup-disconnection',
+    changes: true,
+    reaches: 'files',
+  },
+  /**
+   * Sets the URL that this peer calls after each complete run of the backups that it writes to a repository: those by the
+   * rule of the VM `name`, or else by the rule of a site.
+   */
+  'backup.ping': {
+    params: ofVms.extend({
+      site: typedName.optional(),
+      url: z
+        .string()
+        .max(PING_URL_MAX)
+        .regex(/^https?:\/\/[!-~]+$/, 'write a URL that begins with https:// or http://')
+        .refine((text) => URL.canParse(text), 'write a valid URL')
+        .nullable()
+        .describe('null ends the calls'),
+    }),
+    answer: z.object({ server: z.string().describe('the host and port of the URL; empty without one') }),
+    kind: 'backup-ping',
     changes: true,
     reaches: 'files',
   },
@@ -184,6 +217,7 @@ const tended = z.object({
   drill: z.string().max(2_000),
   isPending: z.boolean().optional(),
   newestMs: z.int().min(0).optional(),
+  drilledMs: z.int().min(0).optional(),
 })
 
 export const BACKUP_QUESTIONS = {

@@ -6,6 +6,8 @@ before: |
 commands:
   godwit backup list /var/backups/godwit -c name,site,time,scheduled,added:
     before: lab until 'godwit backup list /var/backups/godwit | grep -w web'
+  godwit site protect --backup /var/backups/godwit --ping https://hc-ping.com/YOUR_UUID:
+    lacks: a monitor; test/node/features/backups/pings.test.ts checks the calls
   export AWS_ACCESS_KEY_ID=YOUR_ID AWS_SECRET_ACCESS_KEY=YOUR_SECRET: &bucket
     lacks: an S3 server; test/drills/recovery/backups.test.ts writes backups to a bucket
   godwit vm backup web --to s3://acme/godwit --endpoint https://s3.example.com: *bucket

@@ -25,7 +25,10 @@ export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
     'peer.label',
     'site.overdraw',
   ],
-  'It only changes which repositories a peer lists.': ['backup.disconnect'],
+  'They only change which repositories a peer lists, and which URLs it calls.': [
+    'backup.disconnect',
+    'backup.ping',
+  ],
   'They lead into a guest, which then writes its disks as any guest does.': [
     'vm.console',
     'vm.screen',

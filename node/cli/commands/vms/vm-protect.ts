@@ -17,6 +17,7 @@ import type { Session } from '../../session.ts'
 import { VMS } from '../arguments.ts'
 import { openRepository } from '../backup-access.ts'
 import { backupChangeOf, describeCovered, gapsIn, SITE_BACKUP_OPTIONS } from '../site-backups.ts'
+import { setPing } from '../ping-flag.ts'
 import { checkKeep } from '../keep-flag.ts'
 import { confirmedRule, confirmedSiteRule } from '../../losses.ts'
 import type { Answer } from '../../../rpc/operations.ts'
@@ -172,6 +173,7 @@ async function protectSite(session: Session): Promise<number> {
     session.note('the hosts make the copies now; godwit vm list says when each is in sync')
   noteCopy(session, 'the VMs that inherit it', before, after)
   noteRemains(session, `site ${after.site}`, after)
+  if (addBackup !== undefined) await setPing(session, { path: addBackup.to, site })
   await noteCoverage(session, site, addBackup?.to)
   if (Object.keys(typed).length > 0 || addBackup !== undefined) await warnOfMissedRule(session)
   return 0

@@ -80,7 +80,7 @@ export const siteBackupOffer = (site: string): Offer => ({
   subject: site,
   command: 'site protect',
   values: { at: '02:30' },
-  fields: 'backup at keep drill replica',
+  fields: 'backup at keep drill ping replica',
   about:
     'All VMs, containers and free volumes are backed up now and then each day, also later ones. A new repository gets a key, which the output shows. Store that key away from your hosts.',
   keepsOutput: true,

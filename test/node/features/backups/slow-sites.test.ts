@@ -58,7 +58,7 @@ test('slow shops with repositories of their own delay no further repository', as
 test('a repository is written by two first backups at a time, and every VM gets its turn', async (t) => {
   const mesh = new TypedMesh([1, 1, 1, 1])
   const port = mesh.context('aa-1').ports.backups!
-  const save = port.save
+  const save = port.save.bind(port)
   const writing = { now: 0, most: 0 }
   port.save = (place, order, task, done) => {
     writing.most = Math.max(writing.most, ++writing.now)

@@ -10,7 +10,7 @@ import { mail } from '../../../../node/observation/alerts/mail.ts'
 import { serviceAt, SERVICES } from '../../../../node/observation/alerts/services.ts'
 import { syslog } from '../../../../node/observation/alerts/syslog.ts'
 import type { AlertMessage, AlertTarget } from '../../../../node/observation/alerts/target.ts'
-import { webhook } from '../../../../node/observation/alerts/webhook.ts'
+import { callUrl, webhook } from '../../../../node/observation/alerts/webhook.ts'
 import { runCli } from '../../../../node/cli/program.ts'
 import type { Service } from '../../../../node/base/config/node-config.ts'
 import { listening, webServer } from '../../../protocols/web/servers.ts'
@@ -246,4 +246,17 @@ test('alert test tells the result of each target, and exits with 0 only if all h
   })
   t.is(exit, 0)
   t.notRegex(shown, /hunter2/)
+})
+
+test('a monitor is called with GET, and a refusal names no part of its URL', async (t) => {
+  const asked: string[] = []
+  const port = await webServer(t, ({ method, url }, response) => {
+    asked.push(`${method} ${url}`)
+    response.writeHead(url?.includes('known') ? 200 : 404).end()
+  })
+  await callUrl(`http://127.0.0.1:${port}/api/push/known?status=up`)
+  const { message } = await t.throwsAsync(callUrl(`http://127.0.0.1:${port}/secret`))
+  t.deepEqual(asked, ['GET /api/push/known?status=up', 'GET /secret'])
+  t.regex(message, /status 404/)
+  t.notRegex(message, /secret|127/)
 })
