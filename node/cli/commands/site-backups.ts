@@ -48,7 +48,8 @@ export function backupChangeOf(session: Session): Pick<Params<'site.protect'>, '
     )
   checkPing(session)
   const to = placeOf(session, typed)
-  const [every, keep] = [storedSpan(session.text('every')), session.text('keep')]
+  const every = storedSpan(session.text('every'))
+  const keep = session.text('keep')
   if (session.has('off'))
     return (flag ?? every ?? keep) === undefined
       ? { removeBackup: to }

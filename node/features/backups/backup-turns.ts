@@ -228,8 +228,9 @@ export class BackupTurns {
         newestMs: outcome.value.newestMs,
         drilledMs: outcome.value.drilledMs,
       })
-    if (outcome.ok)
-      Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs: nowMs })
+    // The time in which this peer does not ask about a saved volume is no silence of the writer.
+    const heardMs = isSaved ? asking.nextMs : nowMs
+    if (outcome.ok) Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs })
     // If the peer that writes the backups has left the mesh, that is reported at once, without waiting for SILENT_MS.
     else if (outcome.failure.code === 'NOT_FOUND' || nowMs - asking.heardMs >= Math.min(SILENT_MS, everyMs))
       asking.whys = {
