@@ -55,7 +55,7 @@ export function mayRequest({ project, role, site }: Rights, method: Method, here
   const { checks = [] } = ruleOf(method) ?? {}
   if (role === 'viewer' && !mayAsk(role, method)) return false
   if (role !== 'admin' && needsAdmin(method)) return false
-  if (project !== undefined && method === 'site.protect') return false
+  if (method === 'site.protect' && (project !== undefined || (site ?? here) !== here)) return false
   if ((site ?? here) !== here && checks.includes(thisSite)) return false
   const failing = [...(project ? [wholeMesh, allProjects] : []), ...(site ? [wholeMesh, allSites] : [])]
   return !failing.some((check) => checks.includes(check))
