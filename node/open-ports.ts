@@ -204,7 +204,12 @@ async function openAll(
     note,
   })
   closers.push(() => tunnels.close())
-  const routers = routersOnDemand({ peer: identity.peer, seed: seedOf(privateKey), underlay: tunnels })
+  const routers = routersOnDemand({
+    peer: identity.peer,
+    seed: seedOf(privateKey),
+    keysFolder: folder('laptop-keys'),
+    underlay: tunnels,
+  })
   closers.push(() => routers.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
   const loopback = await openLoopbackGuard(config, events, note)

@@ -88,6 +88,8 @@ export type Ports = {
   readonly watchSlowness: () => () => number
   /** Collects the facts about this host and process for a bug report, as texts by file name. They contain no secrets. */
   readonly diagnose?: (profileMs: number, done: Done<Record<string, string>>) => void
+  /** Reads this host's configuration file as it is now, in base64. It is absent if the peer was started without one. */
+  readonly readConfig?: (done: Done<string>) => void
   /** The targets to which alerts are sent; absent if the configuration names none. */
   readonly alertTargets?: readonly AlertTarget[]
   /** Requests a URL with GET, and fails unless the server accepts that in time. The failure contains no part of the URL. */

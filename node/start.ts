@@ -14,14 +14,20 @@ import { parseBudget, parseQuota, type Quota } from './base/config/quota.ts'
 import { refusesOperator } from './toolkit/closed-guests.ts'
 import { operatorsOf } from './api/operators.ts'
 import { accessWith } from './features/mesh/viewer-tokens.ts'
+import { answer } from '../storage/images/answer-promise.ts'
+import { CONFIG_BYTES_MAX } from './base/config/config-keys.ts'
+import { readAtMost } from './base/files.ts'
 import type { Log } from './base/log.ts'
 import { VERSION } from './base/version.ts'
 import { crashBefore, forgetCrash } from './cluster/data-folder/crash-file.ts'
 
 const GIB = 1024 ** 3
 
-/** @throws GodwitError with the reason when the data folder or a port cannot be used. */
-export async function startPeer(config: Config, log: Log): Promise<Starting> {
+/**
+ * @param file The file from which the configuration was read.
+ * @throws GodwitError with the reason when the data folder or a port cannot be used.
+ */
+export async function startPeer(config: Config, log: Log, file?: string): Promise<Starting> {
   const { ports, identity, close } = must(await openPorts(config, log))
   const gone = Promise.withResolvers<string>()
   let httpProblem = ''
@@ -65,7 +71,14 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       alerts: ports.alertTargets === undefined ? undefined : config.alerts,
       http: { url: urlOf(config), tokens: config.http.tokens, problem: () => httpProblem },
     },
-    { ...ports, crash: crashBefore(config.dataDir, ports.boot, Date.now()) },
+    {
+      ...ports,
+      crash: crashBefore(config.dataDir, ports.boot, Date.now()),
+      ...(file !== undefined && {
+        readConfig: (done) =>
+          answer(done, async () => Buffer.from(await readAtMost(file, CONFIG_BYTES_MAX)).toString('base64')),
+      }),
+    },
     () => gone.resolve(`it has left mesh ${identity.mesh}`),
   )
   const { agreement, binding, bugs, observation } = node.context

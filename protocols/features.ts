@@ -132,7 +132,8 @@ export const FEATURES: readonly Feature[] = [
   {
     level: PROTECTED_SITES,
     name: 'protected sites',
-    until: 'the rules of level 47 apply',
+    // This level adds: commands `site-owner`, `site-restore` and `network-restore`, with fields `owner` and `restore` of a site.
+    until: 'backups hold no set-up, and `site restore` and `owner-key` are refused',
   },
 ]
 

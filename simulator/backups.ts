@@ -11,6 +11,7 @@ import type { Shape } from '../protocols/shape.ts'
 import { type Backup, type Backups, type Task } from '../storage/backup/backups.ts'
 import { damaged } from '../storage/backup/objects.ts'
 import { backup as backupShape, drill as drillShape, nameOf } from '../storage/backup/repository.ts'
+import { setupFolder, setupName, versionsIn } from '../storage/backup/setups.ts'
 import { dataBytesOf } from '../storage/images/manifest.ts'
 import { chunkIds, type Stores } from './disks.ts'
 import type { SimGuestImage } from './guest.ts'
@@ -108,6 +109,33 @@ export class SimBackups implements Backups {
 
   noteDrill: Backups['noteDrill'] = (place, vm, drill, done) =>
     this.#at(place, {}, done, ({ drills }) => void drills.set(vm, asStored(drillShape, drill)))
+
+  setups: Backups['setups'] = (place, site, done) =>
+    this.#at(place, {}, done, ({ setups }) =>
+      versionsIn([...setups.keys()].filter((name) => name.startsWith(setupFolder(site)))),
+    )
+
+  readSetup: Backups['readSetup'] = (place, version, done) =>
+    this.#at(place, {}, done, ({ setups }) => {
+      const text = setups.get(setupName(version))
+      return text && (JSON.parse(text) as unknown)
+    })
+
+  writeSetup: Backups['writeSetup'] = (place, version, content, done) =>
+    this.#at(place, { writes: true }, done, ({ setups }) => {
+      setups.set(setupName(version), JSON.stringify(content))
+    })
+
+  keyToSeal: Backups['keyToSeal'] = (place, owner, done) =>
+    this.#at(place, { writes: true }, done, ({ key, sealedKeys }) =>
+      sealedKeys.has(owner) ? undefined : key,
+    )
+
+  writeSealedKey: Backups['writeSealedKey'] = (place, owner, sealed, done) =>
+    this.#at(place, { writes: true }, done, ({ sealedKeys }) => void sealedKeys.set(owner, sealed))
+
+  sealedKey: Backups['sealedKey'] = (place, owner, _login, done) =>
+    this.#later(MS.record, done, () => this.#ports.places.sealedKey(place, owner))
 
   #at<T>(place: string, request: Request, done: Done<T>, work: (repository: SimRepository) => T): void {
     this.#runner.run(this.#reach(place, request), (reached) => done(outcomeOf(() => work(must(reached)))))

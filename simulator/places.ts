@@ -20,6 +20,10 @@ export type SimRepository = {
   readonly manifests: Map<ImageId, Manifest>
   readonly frames: Map<ChunkId, Uint8Array>
   readonly drills: Map<string, Drill>
+  /** The JSON of each version of a set-up, keyed by its name in a real repository. */
+  readonly setups: Map<string, string>
+  /** The repository's key as it was sealed for each owner. */
+  readonly sealedKeys: Map<string, string>
   /** The locks of backups in progress. A lock ends with its peer. */
   readonly locks: Set<{ readonly life: { readonly alive: boolean } }>
 }
@@ -94,6 +98,13 @@ export class SimPlaces {
     return repository
   }
 
+  /** @throws GodwitError if the repository is missing or down. */
+  sealedKey(place: string, owner: string): string | undefined {
+    const repository = this.#reach(place)
+    if (repository === undefined) throw noRepository(place)
+    return repository.sealedKeys.get(owner)
+  }
+
   #reach(place: string): SimRepository | undefined {
     if (this.isDown) throw silentPlace(place)
     return this.repositories.get(place)
@@ -112,6 +123,8 @@ const emptyRepository = (key: string | undefined): SimRepository => ({
   manifests: new Map(),
   frames: new Map(),
   drills: new Map(),
+  setups: new Map(),
+  sealedKeys: new Map(),
   locks: new Set(),
 })
 

@@ -37,6 +37,8 @@ const STEP_MS = 2
 const FOLDER = '/nonexistent/operator'
 
 export class Terminals {
+  /** The files with secrets that commands have written, by their paths. */
+  readonly files = new Map<string, string>()
   readonly #shell: Pick<Io, 'cwd' | 'env'>
   readonly #world: World
   readonly #dice: Random
@@ -96,6 +98,13 @@ export class Terminals {
       nowMs: () => this.#world.clock().wallMs(),
       sleep: (ms) => this.#wait(command, (done) => void this.#world.after(ms, done)),
       newKey: () => Buffer.from(Array.from({ length: 32 }, () => this.#dice.below(256))),
+      privateFiles: {
+        machine: 'desk',
+        write: (path, text) => Promise.resolve(void this.files.set(path, text)),
+        read: (path) => Promise.resolve(this.files.get(path)),
+        remove: (path) => void this.files.delete(path),
+        isSame: (one, other) => one === other,
+      },
       onInterrupt: () => () => {},
       stopped: () => new Promise(() => {}),
       connect: () => this.connect(host, command),

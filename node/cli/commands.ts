@@ -50,6 +50,8 @@ import { RUN } from './commands/vms/run.ts'
 import { VOLUME_COMMANDS } from './commands/volume.ts'
 import { DRIVER_CHECK } from './commands/driver.ts'
 import { DEVICE_COMMANDS } from './commands/device.ts'
+import { OWNER_KEY_COMMANDS } from './commands/owner-key.ts'
+import { SITE_RESTORE_COMMANDS } from './commands/sites/site-restore.ts'
 import { UI } from './commands/ui.ts'
 
 const ROWS: readonly Command[] = [
@@ -69,6 +71,7 @@ const ROWS: readonly Command[] = [
   ...SITE_COMMANDS,
   SITE_PRICES,
   SITE_RECOVER_COMMAND,
+  ...SITE_RESTORE_COMMANDS,
   ...SITE_MOVE_COMMANDS,
   ...PEER_COMMANDS,
   PEER_LABEL,
@@ -107,6 +110,7 @@ const ROWS: readonly Command[] = [
   ...OPERATOR_COMMANDS,
   ...SIGNER_COMMANDS,
   ...RECOVERY_KEY_COMMANDS,
+  ...OWNER_KEY_COMMANDS,
   DRIVER_CHECK,
   ...SIM_COMMANDS,
   ...TOOL_COMMANDS,
@@ -159,6 +163,7 @@ export const NOUNS: Readonly<Record<string, NounRow>> = {
   alert: { summary: 'Check that alerts arrive', group: 'Watch' },
   audit: { summary: 'Check the journals of events', group: 'Access' },
   'recovery-key': { summary: 'Prepare for the loss of the office', group: 'Access' },
+  'owner-key': { summary: 'Keep the one key that opens all backups', group: 'Access' },
   token: { summary: 'Manage tokens for peers, operators and viewers', group: 'Access' },
   signer: { summary: 'Make and list the keys that sites take commands from', group: 'Access' },
   project: { summary: 'Share the mesh between teams, with quotas', group: 'Access' },

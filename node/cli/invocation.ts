@@ -37,6 +37,8 @@ export type Io = {
   readonly connect?: () => Outcome<ControlClient>
   /** Replaces the source of random 32-byte keys, so that a simulation is deterministic. */
   readonly newKey?: () => Buffer
+  /** Replaces the file system for the secrets that a command writes, so that a simulation leaves no files. */
+  readonly privateFiles?: PrivateFiles
   /**
    * Lets only its owner read the file to which a stream is redirected. A command calls it before it prints a secret, and
    * before it creates one, because it may throw.
@@ -46,6 +48,16 @@ export type Io = {
   readonly outputClosed?: () => Promise<void>
   /** Resolves with the name of the signal that stops this process. */
   stopped(): Promise<string>
+}
+
+export type PrivateFiles = {
+  /** The name of the machine that has the files. */
+  readonly machine: string
+  write(path: string, text: string): Promise<void>
+  read(path: string): Promise<string | undefined>
+  remove(path: string): void
+  /** Whether two paths lead to one file. */
+  isSame(one: string, other: string): boolean
 }
 
 /** The values that `--output` accepts. */

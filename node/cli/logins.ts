@@ -27,7 +27,7 @@ type Env = Io['env']
 export const UNNAMED = 'default'
 const NAME = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/
 
-const folderOf = (env: Env): string =>
+export const folderOf = (env: Env): string =>
   join(env['XDG_CONFIG_HOME'] || join(env['HOME'] ?? '/', '.config'), 'godwit')
 
 export function loginFile(env: Env, name: string): string {

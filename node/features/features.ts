@@ -13,7 +13,7 @@ import { projectsOf } from '../state/access/projects.ts'
 import { openIn } from '../state/queue.ts'
 import { isWitness } from '../state/site.ts'
 import { hasTwin, justBooted } from '../toolkit/machine-claims.ts'
-import { siteRule } from '../vm/protection/site-rule.ts'
+import { backupRulesOf, siteRule } from '../vm/protection/site-rule.ts'
 import type { Feature } from '../toolkit/feature.ts'
 import type { Context } from './context.ts'
 
@@ -182,6 +182,11 @@ export const FEATURES = {
     load: () => import('./recovery-key/feature.ts'),
     answers: ['peer.address', 'recovery-key'],
     isUsed: ({ agreement: { mesh } }) => mesh.state.recoveryKey !== undefined,
+  },
+  setups: {
+    load: () => import('./setups/feature.ts'),
+    answers: ['owner-key', 'setup', 'site.confirm'],
+    isUsed: ({ agreement: { site } }) => backupRulesOf(site.state).length > 0,
   },
   sleep: {
     load: () => import('./sleep/feature.ts'),

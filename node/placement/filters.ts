@@ -43,8 +43,8 @@ export const FILTERS: readonly Filter[] = [
   {
     name: 'machine',
     cause: () => 'host-lacks',
-    refuse: ({ logs, published }, { spec }) =>
-      published === undefined || spec === undefined
+    refuse: ({ logs, published }, { isParked, spec }) =>
+      published === undefined || spec === undefined || isParked === true
         ? undefined
         : whyUnable(spec, published.abilities, logs?.mesh),
   },

@@ -30,6 +30,8 @@ export type PlaceRequest = Demand & {
    * loss, because such a VM may use the memory that a host keeps for itself.
    */
   readonly addedMemoryMiB?: number
+  /** Whether the VM is barred from starting, and only needs a place for its disks until its owner has mended it. */
+  readonly isParked?: boolean
   /** Whether the operator's command has named the host. */
   readonly isHostNamed?: boolean
   /** Set when a failover has found no host that keeps every rule. */

@@ -18,6 +18,7 @@ import { IMAGES } from './operations/images.ts'
 import { JOBS } from './operations/jobs.ts'
 import { MESH } from './operations/mesh.ts'
 import { OPERATORS } from './operations/operators.ts'
+import { SETUPS } from './operations/setups.ts'
 import { BACKUPS } from './operations/backups.ts'
 import { BALANCE } from './operations/balance.ts'
 import { POINTS } from './operations/points.ts'
@@ -76,6 +77,7 @@ const rows = {
   ...NETWORK_ACCESS_OPERATIONS,
   ...ROLLOUT_OPERATIONS,
   ...BACKUPS,
+  ...SETUPS,
   ...IMAGES,
   ...JOBS,
   ...QUEUE_OPERATIONS,

@@ -41,6 +41,7 @@ import { ROLLOUT_QUESTIONS } from './operations/rollouts.ts'
 import { EARLY_QUESTIONS } from './operations/early-starts.ts'
 import { FAILOVER_QUESTIONS } from './operations/failover.ts'
 import { REPLICA_QUESTIONS } from './operations/replicas.ts'
+import { SETUP_QUESTIONS } from './operations/setups.ts'
 import { BACKUP_QUESTIONS } from './operations/backups.ts'
 import { POINT_QUESTIONS } from './operations/points.ts'
 import { PAIR_QUESTIONS } from './operations/standby.ts'
@@ -125,6 +126,7 @@ export const PEER_QUESTIONS = {
   ...NETWORK_QUESTIONS,
   ...NETWORK_ACCESS_QUESTIONS,
   ...BACKUP_QUESTIONS,
+  ...SETUP_QUESTIONS,
   ...BALANCE_QUESTIONS,
   ...PAIR_QUESTIONS,
   /** Reserves capacity for a VM that moves to this site. */

@@ -1096,6 +1096,17 @@ export const statusView = z.object({
     .object({ count: z.number(), vms: z.array(z.string()).describe('the first hundred, as site/name') })
     .optional()
     .describe('the VMs that have no copy outside their host, and are not `expendable`'),
+  setup: z
+    .object({
+      keyFile: z.string().optional().describe("where the owner's key lies, until a copy is confirmed"),
+      lacksKey: z.boolean().optional().describe("the site has scheduled backups, but no owner's key"),
+      restore: z
+        .enum(['unfinished', 'unconfirmed'])
+        .optional()
+        .describe('from `site restore` until `site confirm`'),
+    })
+    .optional()
+    .describe('what is left to do so that this site can come back from its backups'),
   survival: survivalView
     .optional()
     .describe('which failures this site survives; missing if it has one host and no synchronous copy'),

@@ -17,7 +17,7 @@ export const entryPort = record({ ...hostPortFields, name, vm: optional(vmId), t
 export type EntryPort = Of<typeof entryPort>
 export const laptop = record({ name, key: matching(WIREGUARD_KEY, 'a WireGuard key'), ...heldFields })
 
-const entry = record({
+export const entry = record({
   ...heldFields,
   /** Set if the host routes its LAN into the network. `via` is the host's address in that LAN. */
   lan: optional(record({ via: optional(ipv4) })),

@@ -15,6 +15,7 @@ import { POLICY_COMMANDS } from './site-commands/policies.ts'
 import { QUEUE_VERDICTS, queueable } from './site-commands/queue.ts'
 import { VMS } from './site-commands/vms.ts'
 import { emptySite, siteState, type SiteState } from './site.ts'
+import { SETUP_COMMANDS } from './site-commands/setup.ts'
 import { SLEEP_COMMANDS } from './site-commands/sleep.ts'
 import { ADDRESS_COMMANDS, takingAddresses } from './site-commands/addresses.ts'
 import { PROJECT_COPY } from './site-commands/projects.ts'
@@ -48,6 +49,7 @@ const rows = {
   ...STEPS,
   ...TRANSITION,
   ...WITHDRAWALS,
+  ...SETUP_COMMANDS,
 }
 
 export type SiteCommand = CommandOf<typeof rows>

@@ -19,6 +19,7 @@ import {
   PLACEMENT,
   PLANS,
   POINTS,
+  PROTECTED_SITES,
   RUNTIMES,
   SITE_FAILOVER,
   SITE_RIGHTS,
@@ -74,6 +75,7 @@ import { sleepRecord } from './sleep.ts'
 import { pool } from './networks.ts'
 import { projects } from './access/projects.ts'
 import { siteFleets } from './fleets/site-fleets.ts'
+import { owner, restoreState } from './site-setup.ts'
 import { volumeRecord } from './volume-record.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
@@ -263,6 +265,8 @@ const stateShape = record({
    * the oldest first (site-commands/withdrawals.ts).
    */
   withdrawn: since(OWNED_FACTS, optional(list(ulid, WITHDRAWALS_KEPT))),
+  owner: since(PROTECTED_SITES, optional(owner)),
+  restore: since(PROTECTED_SITES, optional(restoreState)),
 })
 
 export type SiteVm = Of<typeof vmShape>

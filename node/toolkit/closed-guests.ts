@@ -71,6 +71,7 @@ const AROUND: ReadonlySet<string> = new Set([
   'point.export',
   'image.export',
   'backup.create',
+  'owner-key.set',
   'peer.bundle',
   'token.create',
   'token.create-spare',

@@ -361,6 +361,15 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'backup disconnect /tape',
     'vm delete ledger --yes',
   ],
+  [
+    'vm create journal --image base',
+    'vm backup journal --to /reel --plain',
+    'vm delete journal --yes',
+    'site restore /reel --plain',
+    'site confirm',
+    'vm delete journal --yes',
+  ],
+  ['owner-key create --yes', 'owner-key set --site hill --yes'],
   ['backup verify /nas --plain', 'site protect --every 40s', 'site protect --off --yes'],
   [
     `policy apply --yes ${piped({ even: true })}`,

@@ -176,6 +176,8 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
     }
   },
   'backup restore': (args) => restore(args.rest.slice(1), args),
+  // The command creates the VMs that the mesh lacks, and changes no other.
+  'site restore': () => ({ about: [] }),
   'backup prune': ({ rest }) => ({ about: rest.slice(1), destroys: /^backups/ }),
   'vm failover': ({ flag, rest }) => ({
     about: rest.length > 0 ? rest : lastSeenOn(flag('host')),

@@ -1,5 +1,5 @@
 /** The routers of a simulated host. They carry no packets: tests read their plans, which outlive the peer. */
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import type { RouterFault, RouterPlan, Routers } from '../../node/drivers/network/router.ts'
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -10,6 +10,7 @@ export class SimRouters {
   plans: readonly RouterPlan[] = []
   /** The faults that the routers report, which tests set. */
   faults: readonly RouterFault[] = []
+  readonly #laptopSecrets = new Map<string, string>()
 
   port(clock: Clock, peer: PeerId, tunnels: { left(): void }): Routers {
     const port: Routers = {
@@ -24,7 +25,13 @@ export class SimRouters {
       },
       probe: (_network, _probe, done) => void clock.after(1, () => done(ok({ state: 'open', rttMs: 1 }))),
       removeAll: (done) => port.apply([], done),
-      laptopKey: (network) => createHash('sha256').update(`${peer} ${network}`).digest('base64'),
+      laptopKey: (network) => hash('sha256', port.laptopSecret(network), 'base64'),
+      laptopSecret: (network) =>
+        this.#laptopSecrets.get(network) ?? hash('sha256', `${peer} ${network}`, 'base64'),
+      setLaptopSecret: (network, secret, done) => {
+        this.#laptopSecrets.set(network, secret)
+        clock.after(1, () => done(ok(undefined)))
+      },
       faults: () => this.faults,
     }
     return port

@@ -9,8 +9,9 @@ import type { Point } from '../../protocols/points.ts'
 import type { ChunkStore, ManifestStore } from '../images/chunk-store.ts'
 import { isFolder, unusable } from './objects.ts'
 import type { Backup, Drill, Listing, Named } from './repository.ts'
+import type { SetupVersion } from './setups.ts'
 
-export type { Backup, Listing, Named }
+export type { Backup, Listing, Named, SetupVersion }
 
 export type Stores = { readonly chunks: ChunkStore; readonly manifests: ManifestStore }
 
@@ -111,4 +112,17 @@ export type Backups = {
   sweep(place: string, task: Task, done: Done<Swept | undefined>): void
   lastDrill(place: string, vm: string, done: Done<Drill | undefined>): void
   noteDrill(place: string, vm: string, drill: Drill, done: Done<void>): void
+  /**
+   * Lists the stored versions of set-ups, the oldest of each subject first.
+   * @param site The id of a site, or `undefined` for all sites.
+   */
+  setups(place: string, site: string | undefined, done: Done<SetupVersion[]>): void
+  /** Returns the content of a version, or `undefined` if it is gone. */
+  readSetup(place: string, version: SetupVersion, done: Done<unknown>): void
+  writeSetup(place: string, version: SetupVersion, content: object, done: Done<void>): void
+  /** Returns the repository's key, unless the repository has none, or already holds it sealed for this owner. */
+  keyToSeal(place: string, owner: string, done: Done<string | undefined>): void
+  writeSealedKey(place: string, owner: string, sealed: string, done: Done<void>): void
+  /** Reads the repository's key as it was sealed for an owner. This works before the repository is opened. */
+  sealedKey(place: string, owner: string, login: Login | undefined, done: Done<string | undefined>): void
 }

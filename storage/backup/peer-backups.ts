@@ -110,6 +110,12 @@ export function openBackups(
     sweep: (place, task, done) => call(place, 'sweep', [], done, task),
     lastDrill: (place, vm, done) => call(place, 'lastDrill', [vm], done),
     noteDrill: (place, vm, drill, done) => call(place, 'noteDrill', [vm, drill], done),
+    setups: (place, site, done) => call(place, 'setups', [site], done),
+    readSetup: (place, version, done) => call(place, 'readSetup', [version], done),
+    writeSetup: (place, version, content, done) => call(place, 'writeSetup', [version, content], done),
+    keyToSeal: (place, owner, done) => call(place, 'keyToSeal', [owner], done),
+    writeSealedKey: (place, owner, sealed, done) => call(place, 'writeSealedKey', [owner, sealed], done),
+    sealedKey: (place, owner, login, done) => call(place, 'sealedKey', [owner, login], done),
     async close() {
       isClosed = true
       await Promise.all(processes.values().map((each) => each.close()))

@@ -2,7 +2,7 @@
  * Implements the operations of backups.ts on one real folder or bucket. They run in that repository's child process
  * (place-process.ts).
  */
-import type { Backup, Named, Opening, Order, Task } from './backups.ts'
+import type { Backup, Login, Named, Opening, Order, Task } from './backups.ts'
 import type { Link } from './bucket-client.ts'
 import { IndexFiles } from './index-files.ts'
 import { load } from './load.ts'
@@ -12,8 +12,18 @@ import { isDamage, mapAtOnce } from './objects.ts'
 import { type Index, IndexCache, readIndex } from './pack-index.ts'
 import { packName, type Reader } from './packs.ts'
 import { RepositoryAccess } from './place.ts'
-import { type Drill, nameOf, readBackups, readDrill, type Repository, writeDrill } from './repository.ts'
+import {
+  type Drill,
+  nameOf,
+  readBackups,
+  readDrill,
+  readRecord,
+  type Repository,
+  writeDrill,
+  writeRecord,
+} from './repository.ts'
 import { save } from './save.ts'
+import { sealedKeyName, setupFolder, setupName, type SetupVersion, versionsIn } from './setups.ts'
 import type { SilenceWatch } from './silence.ts'
 import { keepSpare, usingSpare } from './spare.ts'
 import { sweep } from './sweep.ts'
@@ -86,6 +96,18 @@ export function placeWork(terms: PlaceTerms, local: LocalImages, silence: Silenc
     },
     lastDrill: async (task: Task, vm: string) => readDrill(await connect(task), vm),
     noteDrill: async (task: Task, vm: string, drill: Drill) => writeDrill(await connect(task), vm, drill),
+    async setups(task: Task, site: string | undefined) {
+      const listed = await (await connect(task)).objects.list(setupFolder(site))
+      return versionsIn(listed.map(({ name }) => name))
+    },
+    readSetup: async (task: Task, version: SetupVersion) =>
+      readRecord(await connect(task), setupName(version), (content) => content),
+    writeSetup: async (task: Task, version: SetupVersion, content: object) =>
+      writeRecord(await connect(task, true), setupName(version), content),
+    keyToSeal: (_: Task, id: string) => place.keyToSeal(id),
+    writeSealedKey: async (task: Task, id: string, sealed: string) =>
+      (await connect(task, true)).objects.put(sealedKeyName(id), Buffer.from(sealed)),
+    sealedKey: (_: Task, id: string, login: Login | undefined) => place.sealedKey(id, login),
   }
 }
 

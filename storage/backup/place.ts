@@ -15,6 +15,7 @@ import { folderObjects, whyUnmounted } from './folder.ts'
 import { counting, isFolder, type Objects, unusable } from './objects.ts'
 import { createRepository, noRepository, openRepository, readMarker, type Repository } from './repository.ts'
 import { encrypting, keyIn, newKey } from './sealing.ts'
+import { SEALED_KEY_BYTES_MAX, sealedKeyName } from './setups.ts'
 import type { SilenceWatch } from './silence.ts'
 import { type Known, markConnected, readKnown } from './known-places.ts'
 
@@ -53,6 +54,21 @@ export class RepositoryAccess {
     const marker = await readMarker(objects)
     if (marker === undefined) throw noRepository(place)
     return openRepository(count ? counting(objects, count) : objects, keyFor(marker, known, writes))
+  }
+
+  async keyToSeal(owner: string): Promise<string | undefined> {
+    const { sealer } = await this.connect(true)
+    if (sealer.fingerprint === undefined || (await this.sealedKey(owner)) !== undefined) return undefined
+    return (await readKnown(this.#file))?.keys.find(
+      (key) => encrypting(key).fingerprint === sealer.fingerprint,
+    )
+  }
+
+  async sealedKey(owner: string, login?: Login): Promise<string | undefined> {
+    const known = await readKnown(this.#file)
+    const objects = await this.#objects({ place: this.#place, login: { ...known?.login, ...login } })
+    if ((await readMarker(objects)) === undefined) throw noRepository(this.#place)
+    return (await objects.get(sealedKeyName(owner), { start: 0, length: SEALED_KEY_BYTES_MAX }))?.toString()
   }
 
   async #open({ isNew, key: typed, login, plain, writes }: Opening): Promise<Opened> {
@@ -101,7 +117,7 @@ export class RepositoryAccess {
   }
 
   /** Returns the storage of the repository's objects. The S3 client is imported only for a bucket. */
-  async #objects({ login, place }: Known): Promise<Objects> {
+  async #objects({ login, place }: Pick<Known, 'login' | 'place'>): Promise<Objects> {
     if (!place.startsWith('s3://')) return this.#silence.watch(folderObjects(place))
     const { bucketObjects } = await import('./bucket.ts')
     return this.#silence.watch(bucketObjects(place, login, this.#link))

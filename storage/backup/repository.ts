@@ -221,10 +221,10 @@ export const writeDrill = (repository: Repository, vm: string, made: Drill): Pro
 export const readDrill = (repository: Repository, vm: string): Promise<Drill | undefined> =>
   readRecord(repository, `drills/${vm}`, drill).catch(ifDamaged)
 
-const writeRecord = ({ objects, sealer }: Repository, name: string, value: object): Promise<void> =>
+export const writeRecord = ({ objects, sealer }: Repository, name: string, value: object): Promise<void> =>
   objects.put(name, sealer.seal(name, zstdCompressSync(JSON.stringify(value))))
 
-async function readRecord<T>(
+export async function readRecord<T>(
   { objects, sealer }: Repository,
   name: string,
   shape: Shape<T>,

@@ -26,25 +26,30 @@ const PREFIX = 'godwit-key-'
 export const newKey = (): string => printKey(randomBytes(KEY_BYTES))
 
 /** Formats a key in groups of digits and with a checksum, so that it can be typed from paper. */
-function printKey(key: Buffer): string {
+export function printKey(key: Buffer, prefix = PREFIX): string {
   const digits = key.toString('hex') + hash('sha256', key).slice(0, 8)
-  return PREFIX + digits.replaceAll(/.{8}(?!$)/g, '$&-')
+  return prefix + digits.replaceAll(/.{8}(?!$)/g, '$&-')
 }
 
 /**
  * Extracts a key from a text, ignoring case, spaces and line ends. Returns `undefined` if there is no key, or a digit
  * is wrong.
  */
-export function keyIn(text: string): string | undefined {
-  const digits = /godwitkey([0-9a-f]{72})/.exec(text.toLowerCase().replaceAll(/[^0-9a-z]/g, ''))?.[1]
-  const printed = digits && printKey(Buffer.from(digits.slice(0, 2 * KEY_BYTES), 'hex'))
-  return printed && digitsOf(printed) === digits ? printed : undefined
+export function keyBytesIn(text: string, prefix = PREFIX): Buffer | undefined {
+  const bare = (each: string): string => each.toLowerCase().replaceAll(/[^0-9a-z]/g, '')
+  const [whole, digits] = new RegExp(`${bare(prefix)}([0-9a-f]{64})[0-9a-f]{8}`).exec(bare(text)) ?? []
+  const key = Buffer.from(digits ?? '', 'hex')
+  return bare(printKey(key, prefix)) === whole ? key : undefined
 }
 
-const digitsOf = (key: string): string => key.slice(PREFIX.length).replaceAll('-', '')
+/** Like `keyBytesIn`, but returns a repository's key in its printed form. */
+export function keyIn(text: string): string | undefined {
+  const key = keyBytesIn(text)
+  return key && printKey(key)
+}
 
 export function encrypting(key: string): Sealer {
-  const bytes = Buffer.from(digitsOf(key), 'hex').subarray(0, KEY_BYTES)
+  const bytes = Buffer.from(key.slice(PREFIX.length).replaceAll('-', ''), 'hex').subarray(0, KEY_BYTES)
   const derive = (use: string, length: number): Buffer =>
     Buffer.from(hkdfSync('sha256', bytes, '', `godwit backup 1 ${use}`, length))
   const secret = derive('encryption', KEY_BYTES)

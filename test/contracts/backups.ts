@@ -35,6 +35,38 @@ async function save(host: BackupHost, place: string, words: string[], storedMs: 
 }
 
 export function contract(name: string, setUp: (t: ExecutionContext) => Promise<Setting>): void {
+  test(`${name}: set-ups outlast a sweep, and a host without the key reads only the sealed key`, async (t) => {
+    const {
+      hosts: [{ backups: a }, { backups: b }],
+      place,
+    } = await setUp(t)
+    const owner = '0123456789abcdef'
+    const { key } = await toPromise<Opened>((done) => a.open(place, WRITE, done))
+    t.is(await toPromise((done) => a.keyToSeal(place, owner, done)), key)
+    await toPromise((done) => a.writeSealedKey(place, owner, 'sealed', done))
+    t.is(await toPromise((done) => a.keyToSeal(place, owner, done)), undefined)
+    // The later version has the earlier time, as after a reset of the writer's clock.
+    const versions = [9, 10].map((number) => ({
+      site: 'abcd1234',
+      subject: 'site',
+      number,
+      atMs: 20 - number,
+      digest: owner,
+    }))
+    for (const version of versions)
+      await toPromise((done) => a.writeSetup(place, version, { n: version.number }, done))
+    await toPromise((done) => a.sweep(place, TASK, done))
+
+    t.is(await toPromise((done) => b.sealedKey(place, owner, undefined, done)), 'sealed')
+    t.is(await toPromise((done) => b.sealedKey(place, 'f'.repeat(16), undefined, done)), undefined)
+    t.is(await codeOf((done) => b.setups(place, undefined, done)), 'BACKUP_PLACE')
+    await toPromise((done) => b.open(place, { ...READ, key }, done))
+    t.deepEqual(await toPromise((done) => b.setups(place, 'abcd1234', done)), versions)
+    t.deepEqual(await toPromise((done) => b.setups(place, 'zzzz0000', done)), [])
+    for (const version of versions)
+      t.deepEqual(await toPromise((done) => b.readSetup(place, version, done)), { n: version.number })
+  })
+
   test(`${name}: another host needs the key, and then reads a backup whole`, async (t) => {
     const {
       hosts: [a, b],

@@ -241,7 +241,9 @@ export class Mesh {
   /** One command as an operator of that peer types it. */
   async godwit(peer: Peer, args: readonly string[], options: RunOptions = {}): Promise<Ran> {
     const { env, input, limitMs = COMMAND_MS, onStart } = options
-    const child = this.#spawn([...command(peer), ...args], 'pipe', { ...process.env, ...env })
+    // The keys that a command makes must not pile up in the home folder of whoever runs the tests.
+    const home = env?.['HOME'] === undefined && { XDG_CONFIG_HOME: join(this.folder, 'config') }
+    const child = this.#spawn([...command(peer), ...args], 'pipe', { ...process.env, ...home, ...env })
     let out = ''
     let err = ''
     child.stdout?.setEncoding('utf8').on('data', (text: string) => (out += text))

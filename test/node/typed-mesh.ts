@@ -6,6 +6,11 @@ import { Mesh } from './mesh.ts'
 export class TypedMesh extends Mesh {
   readonly #terminals = new Terminals(this.world)
 
+  /** The files with secrets that the commands have written, by their paths. */
+  get files(): Map<string, string> {
+    return this.#terminals.files
+  }
+
   /** Returns what the command has printed, and fails unless it exits with `code`. */
   async type(line: string, at = 'aa-1', code = 0, stdin = ''): Promise<string> {
     const typing = this.#terminals.type(this.host(at), line.split(' '), stdin)

@@ -78,6 +78,8 @@ const FROM_ANYWHERE: Questions = {
   'vm.set': [{ ...NONE, changes: { cpus: 2 } }, 'NOT_FOUND'],
   'host.abilities': [{}, 'ok'],
   'job.page': [{ ofSite: true }, 'ok'],
+  'owner-key.show': [{}, 'NOT_FOUND'],
+  'owner-key.set': [{ key: 'A'.repeat(43), dryRun: true }, 'ok'],
   'policy.show': [{}, 'ok'],
   'policy.apply': [{ policy: {}, dryRun: true }, 'ok'],
   'policy.rollback': [{ version: 9 }, 'NOT_FOUND'],

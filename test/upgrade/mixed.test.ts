@@ -118,6 +118,16 @@ function questions(
     'policy.rollback': { params: {}, refused: ['USAGE'] },
     'site.limit': { params: {}, refused: ['FEATURE_OFF'] },
     'site.grant': { params: { grant: { kind: 'trust' } }, refused: ['FEATURE_OFF'] },
+    'backup.sealed-key': {
+      params: { path: join(path, 'missing'), owner: '0'.repeat(16) },
+      refused: ['BACKUP_PLACE'],
+    },
+    'owner-key.show': { params: {}, refused: ['FEATURE_OFF'] },
+    'owner-key.set': { params: { key: 'A'.repeat(43) }, refused: ['FEATURE_OFF'] },
+    'setup.plan': { params: { path }, refused: ['FEATURE_OFF'] },
+    'setup.sealed': { params: { path, subject: 'site' }, refused: ['BACKUP_PLACE'] },
+    'setup.restore': { params: { path, phase: 'before' }, refused: ['FEATURE_OFF'] },
+    'setup.restore-vm': { params: { path, vm: `00000000-${'0'.repeat(26)}` }, refused: ['FEATURE_OFF'] },
     'recovery-key.show': { params: {}, refused: ['NOT_FOUND'] },
     'recovery-key.set': {
       params: { key: `AAAAC3NzaC1lZDI1NTE5AAAAI${'A'.repeat(43)}` },

@@ -9,9 +9,10 @@ import { homeOf } from '../../state/mesh.ts'
 import { isLimited } from '../../state/access/site-rights.ts'
 import { isWriterOf } from '../../toolkit/closed-guests.ts'
 import { invitationOf, isInvited } from '../../toolkit/invitations.ts'
-import { meansPeer } from '../../toolkit/lookup.ts'
 import { isOffered, isRelated, mayFetch, mayReadVm } from '../../toolkit/relations.ts'
-import { type Check, deny } from './request.ts'
+import { type Check, deny, type Request } from './request.ts'
+import { meansPeer } from '../../toolkit/lookup.ts'
+import { backupRulesOf } from '../../vm/protection/site-rule.ts'
 import type { Context } from '../../features/context.ts'
 
 export type Relation<P = unknown> = (context: Context, params: P, from: PeerId) => boolean
@@ -55,6 +56,10 @@ export const formerHost: Relation<Params<'point.follow'>> = (
 
 export const writer: Relation<{ name: string }> = (context, { name }, from) => isWriterOf(context, name, from)
 
+/** Whether a rule of this site, or of one of its VMs, names the peer as the writer of backups. */
+export const setupWriter: Relation<unknown> = (context, _, from) =>
+  backupRulesOf(context.agreement.site.state).some(({ via }) => meansPeer(context, via, from))
+
 /**
  * Decides whether a peer may read a recovery point. The rule is stricter for this site's own VMs, whose points are
  * guarded by its signers.
@@ -84,13 +89,23 @@ export const readVm: Check<{ name: string }> = (request) => {
  * another limited site.
  */
 export const mayStore: Check<{ vm: VmId; host: PeerId } | { name: string }> = (request) => {
-  const { context, from = '', params, rights } = request
-  const { site, siteName } = context.config.identity
-  const isOpen = rights.site === siteName || !isLimited(context.agreement.mesh.state, site)
+  const { context, from = '', params } = request
   const [vm, host] = 'vm' in params ? [params.vm, params.host] : [params.name, from]
-  if (!isOpen || !isAtHome(context, vm, from) || !isAtHome(context, vm, host))
+  if (!isStorageOpen(request) || !isAtHome(context, vm, from) || !isAtHome(context, vm, host))
     deny(request, 'it concerns the storage of others')
 }
+
+/** Works like `mayStore`, for the records of the asking host's set-up. */
+export const mayStoreSetup: Check<{ peer: PeerId }> = (request) => {
+  if (!isStorageOpen(request) || request.params.peer !== request.from)
+    deny(request, 'it concerns the storage of others')
+}
+
+const isStorageOpen = ({
+  context: { agreement, config },
+  rights,
+}: Pick<Request, 'context' | 'rights'>): boolean =>
+  rights.site === config.identity.siteName || !isLimited(agreement.mesh.state, config.identity.site)
 
 /**
  * Refuses viewers. It guards requests that return a secret but are too frequent to be journaled, and so would count as

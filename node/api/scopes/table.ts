@@ -267,6 +267,7 @@ export const RULES: readonly Rule[] = [
     [mesh.wholeMesh],
   ),
   wholeMesh(['backup.verify', 'backup.prune', 'backup.drill', 'backup.restore-volume'], [mesh.wholeMesh]),
+  wholeMesh(['backup.sealed-key', 'setup.plan', 'setup.sealed', 'owner-key.show'], [mesh.wholeMesh]),
   wholeMesh(['network.route', 'site.overdraw', 'recovery-key.show'], [mesh.wholeMesh]),
 
   admins(['token.create-operator'], [mesh.newOperator]),
@@ -280,6 +281,8 @@ export const RULES: readonly Rule[] = [
   meshAdmins(['peer.remove', 'site.remove', 'site.limit', 'site.grant'], [mesh.wholeMesh]),
   meshAdmins(['raft.snapshot.save', 'raft.confirm'], [mesh.wholeMesh]),
   meshAdmins(['recovery-key.set', 'recovery-key.revoke', 'peer.address'], [mesh.wholeMesh]),
+  // Whoever names an owner's key can read the site's secrets, and a set-up brings projects back.
+  meshAdmins(['owner-key.set', 'setup.restore', 'setup.restore-vm', 'site.confirm'], [mesh.wholeMesh]),
   meshAdmins(['site.recover.mesh'], [mesh.wholeMesh], { signed: SIGNED['site.recover.mesh'] }),
   meshAdmins(['site.witness'], [mesh.wholeMesh], { signed: SIGNED['site.witness'] }),
 
@@ -323,6 +326,7 @@ export const RULES: readonly Rule[] = [
 
   storing(['replica.offer', 'replica.settings', 'backup.exists'], [relation.mayStore], UNSIGNED),
   storing(['backup.tend', 'backup.tend-volume'], [relation.mayStore], { signed: SIGNED['backup.tend'] }),
+  storing(['setup.changed'], [relation.mayStoreSetup], { signed: SIGNED['setup.changed'] }),
 
   trusted(
     [
@@ -339,6 +343,7 @@ export const RULES: readonly Rule[] = [
   ),
   // Jobs send these requests and cannot sign, so a site that requires signed commands from other sites refuses them.
   trusted(['plan.store', 'backup.revive', 'backup.revive-volume', 'spare.recover'], [mesh.wholeMesh]),
+  trusted(['setup.digests', 'setup.read'], [mesh.wholeMesh], { free: relation.setupWriter }),
   trusted(['lease.open', 'lease.renew', 'lease.waive'], [mesh.wholeMesh]),
   trusted(['failover.recover'], [mesh.wholeMesh], { signed: SIGNED['failover.recover'] }),
   trusted(['recovery.mesh'], [mesh.wholeMesh], { signed: SIGNED['recovery.mesh'] }),

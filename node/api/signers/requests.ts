@@ -99,6 +99,7 @@ export const SIGNED = {
     rule.drill === undefined && homeOf(mesh.state, name).site === mesh.state.peers[from]?.site
       ? undefined
       : 'inside',
+  'setup.changed': (_, { peer }, from) => (peer === from ? undefined : 'inside'),
   'kept.delete':
     (context, { vm, ...terms }) =>
     ({ method, params }) =>

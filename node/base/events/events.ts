@@ -87,6 +87,7 @@ const ofProtection = family<Vm>('protection', 'vm')
 const ofFailover = family<Vm>('failover', 'vm')
 const ofCopy = family<Vm>('copy', 'vm')
 const ofBalance = family<{ site: string }>('balance', 'site')
+const ofSetup = family<{ site: string }>('protection', 'site')
 const ofVolume = family<{ volume: string }>('volume', 'volume')
 const ofRollout = family<Revision>('fleet', 'fleet')
 const ofNetwork = family<{ network: string }>('network', 'network')
@@ -422,6 +423,14 @@ export const EVENTS = {
     'move',
     'job',
     ({ name, why }) => `move ${name}: an attempt to send the running guest has failed: ${why}`,
+  ),
+  'owner-key-set': ofSetup<{ fingerprint: string }>(
+    'info',
+    ({ fingerprint, site }) => `site ${site} seals its secrets in backups for the owner's key ${fingerprint}`,
+  ),
+  'site-restored': ofSetup<{ place: string }>(
+    'info',
+    ({ place, site }) => `site ${site} was restored from ${place}`,
   ),
   'policy-changed': ofBalance<{ version: number; changes: string }>(
     'info',

@@ -3,7 +3,7 @@ import { resolve } from 'node:path'
 import { looksRemote, remotePathRefusal } from '../../base/remote-paths.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { ArgumentRow, OptionRow } from '../command.ts'
-import { usage } from '../failures.ts'
+import { envelopeOf, usage } from '../failures.ts'
 import { readText } from '../input/text-input.ts'
 import type { Session } from '../session.ts'
 
@@ -13,7 +13,11 @@ export const SAVED_VM: ArgumentRow = { name: 'vm', summary: 'name, site/name or 
 
 /** The options for accessing a backup repository. The peer remembers them for later commands. */
 export const ACCESS: readonly OptionRow[] = [
-  { flags: '--key-file <file>', summary: 'file with the key; needed once on each peer', file: 'read' },
+  {
+    flags: '--key-file <file>',
+    summary: "file with the owner's key, or with the repository's; needed once on each peer",
+    file: 'read',
+  },
   { flags: '--plain', summary: 'the backups are not encrypted' },
   { flags: '--endpoint <url>', summary: 'server of the bucket, unless it is at AWS (AWS_ENDPOINT_URL)' },
 ]
@@ -34,7 +38,7 @@ export function placeOf(session: Session, typed: string): string {
   return usage(why, `use s3://bucket/path, or ${next}`)
 }
 
-/** Sends the peer the key and the credentials for a repository, and opens it. A new key is printed even with --quiet. */
+/** Sends the peer the key and the credentials for a repository, and opens it. Where a new key is, is printed even with --quiet. */
 export async function openRepository(
   session: Session,
   path: string,
@@ -45,7 +49,8 @@ export async function openRepository(
     names.map((name) => io.env[name]?.trim()).find(Boolean)
   const file = session.text('keyFile')
   const isBucket = path.startsWith('s3://')
-  if (file !== undefined && session.has('plain')) usage('--plain takes no key')
+  const owner = await ownerKeyOf(session)
+  if (file !== undefined && owner === undefined && session.has('plain')) usage('--plain takes no key')
   if (!isBucket && session.text('endpoint') !== undefined)
     usage('--endpoint is for a repository such as s3://bucket/path')
   if (isBucket && variable('AWS_SESSION_TOKEN') !== undefined)
@@ -58,21 +63,65 @@ export async function openRepository(
     accessKeyId: variable('AWS_ACCESS_KEY_ID'),
     secretAccessKey: variable('AWS_SECRET_ACCESS_KEY'),
   }
+  const access = { path, login: isBucket ? login : undefined }
   const opening = {
-    path,
-    key: file && readText(io, file),
-    login: isBucket ? login : undefined,
+    ...access,
+    key: owner === undefined ? file && readText(io, file) : await keyForOwner(session, access, owner),
     plain: session.has('plain'),
     isNew: session.has('new'),
     writes,
   }
   const ifSlow = `${path} has not answered yet`
-  const { value: opened } = await session.ask('backup.open', opening, session.timeoutMs, ifSlow)
-  if (opened.isFresh) {
+  const open = async () => (await session.ask('backup.open', opening, session.timeoutMs, ifSlow)).value
+  const opened = await open()
+  const needsOwner = writes && opened.key !== '' && opened.isSealed !== true
+  const { isSealed } = needsOwner && (await nameFirstOwner(session)) ? await open() : opened
+  // A person gets only one key to keep. A script may read the repository's key from this output.
+  if (opened.isFresh && isSealed && io.stderrTty)
+    session.note(`The backups in ${path} are encrypted, and the owner's key opens them.`)
+  else if (opened.isFresh) {
     io.keepPrivate?.('err')
     io.err(
       `The backups in ${path} are encrypted with this key:\n\n  ${opened.key}\n\nKeep it outside the mesh and apart from the backups. Without it they cannot be restored.\n`,
     )
   }
   return opened
+}
+
+/** Returns the private key if --key-file has an owner's key, and not a repository's. */
+export async function ownerKeyOf(session: Session): Promise<Buffer | undefined> {
+  const file = session.text('keyFile')
+  return file === undefined
+    ? undefined
+    : (await import('../../vm/user-data/owner-key.ts')).ownerKeyIn(readText(session.io, file))
+}
+
+/** Opens the repository's key that is sealed for the owner. Returns undefined if there is none, as in a plain repository. */
+async function keyForOwner(session: Session, access: object, secret: Buffer): Promise<string | undefined> {
+  const { fingerprintOf, openAsOwner, publicHalfOf } = await import('../../vm/user-data/owner-key.ts')
+  const owner = fingerprintOf(publicHalfOf(secret))
+  const { sealed } = await session.get('backup.sealed-key', { ...access, owner })
+  return sealed && openAsOwner(sealed, secret)?.['key']
+}
+
+/**
+ * Makes the owner's key of a site that has none, and returns whether it did. The backup goes on without one, because the
+ * site may lack the feature level or a majority.
+ */
+async function nameFirstOwner(session: Session): Promise<boolean> {
+  const isMissing = await session.get('owner-key.show').then(
+    () => false,
+    (error: unknown) => envelopeOf(error, '').code === 'NOT_FOUND',
+  )
+  if (!isMissing) return false
+  try {
+    const { file } = await (await import('../credentials/owner-key-files.ts')).createOwnerKey(session, true)
+    session.io.err(
+      `The owner's key is in ${file}.\nStore a copy away from your hosts and your backups, and then: godwit owner-key confirm COPY\n`,
+    )
+    return true
+  } catch (error) {
+    session.warn([`this site has got no owner's key: ${envelopeOf(error, '').message}`])
+    return false
+  }
 }

@@ -36,7 +36,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     guesses: ['vzdump', 'backup create', 'backup add', 'backup init', 'backup run', 'backup schedule'],
     summary: 'Write a backup of VMs to a folder or a bucket, now or regularly',
     about:
-      'Only what the repository lacks is written. The first backup prints a key: keep it outside the mesh. ' +
+      "Only what the repository lacks is written. The first backup makes the owner's key: keep a copy outside the mesh. " +
       'A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY once, and this peer remembers them.',
     arguments: [{ ...VMS, several: 'in turn' }],
     options: [

@@ -4,7 +4,7 @@ import { clean } from '../../base/text.ts'
 import { envelope } from '../../endpoints/control/envelope.ts'
 import type { Command } from '../command.ts'
 import { fewProblemsText, noProblemText, problemsText } from '../output/problems-text.ts'
-import { figuresText, summaryText, withoutCopyLines } from '../output/status-summary.ts'
+import { figuresText, setupLines, summaryText, withoutCopyLines } from '../output/status-summary.ts'
 import type { Session } from '../session.ts'
 
 export const STATUS: Command = {
@@ -38,7 +38,9 @@ async function status(session: Session): Promise<number> {
     return 0
   }
   if (output.format === 'table' && problems !== undefined) io.out(`${clean(figuresText(answered.value))}\n\n`)
-  for (const lines of session.isText ? [survival?.lines, trust, withoutCopyLines(answered.value)] : [])
+  for (const lines of session.isText
+    ? [survival?.lines, trust, withoutCopyLines(answered.value), setupLines(answered.value)]
+    : [])
     if (lines?.length) io.out(`${lines.map((line) => clean(line)).join('\n  ')}\n\n`)
   await session.show('status', answered)
   return 0

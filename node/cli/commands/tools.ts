@@ -158,7 +158,7 @@ async function runPeer(session: Session): Promise<number> {
   )
   void holdMount(config.dataDir)
   const { startPeer } = await import('../../start.ts')
-  must(await up(config, log, startPeer, stopped))
+  must(await up(config, log, () => startPeer(config, log, read.file), stopped))
   return 0
 }
 

@@ -37,6 +37,21 @@ export function withoutCopyLines({ withoutCopy }: Partial<StatusView>): string[]
   ]
 }
 
+/** Returns what the owner still has to do so that the site can come back from its backups. */
+export function setupLines({ setup = {} }: Partial<StatusView>): string[] {
+  const { keyFile, lacksKey, restore } = setup
+  return [
+    keyFile &&
+      `The key of the backups lies only in ${keyFile}. Store a copy elsewhere, and then: godwit owner-key confirm COPY`,
+    lacksKey &&
+      "This site has no owner's key, so its backups lack its secrets and configurations: godwit owner-key create",
+    restore === 'unfinished' &&
+      'The restore of this site has not ended, so its set-up is not backed up. Repeat godwit site restore, or: godwit site confirm',
+    restore === 'unconfirmed' &&
+      'This site was restored, and its schedules delete no backups until: godwit site confirm',
+  ].filter((line) => typeof line === 'string')
+}
+
 export function summaryText(status: StatusView, nowMs: number): string {
   const unusual = viewOf('status')
     .columns.filter(({ key }) => IS_UNUSUAL[key]?.(status))
@@ -46,6 +61,7 @@ export function summaryText(status: StatusView, nowMs: number): string {
     status.survival?.lines[0],
     status.trust?.[0],
     ...withoutCopyLines(status),
+    ...setupLines(status),
   ]
   return [...lines, ...unusual, 'More: godwit status -o wide']
     .map((line) => (line === undefined ? '' : `${clean(line)}\n`))

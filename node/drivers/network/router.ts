@@ -99,10 +99,14 @@ export type Routers = {
    */
   removeAll(done: Done<void>): void
   /**
-   * Returns this host's WireGuard public key for a network's laptops, in base64. The key never changes, and is
-   * available without a router.
+   * Returns this host's WireGuard public key for a network's laptops, in base64. The key is available without a
+   * router, and changes only through `setLaptopSecret`.
    */
   laptopKey(network: string): string
+  /** Returns the private key that belongs to `laptopKey`, in base64. */
+  laptopSecret(network: string): string
+  /** Makes this host use another host's private key from now on, so that the files of that host's laptops work here. */
+  setLaptopSecret(network: string, secret: string, done: Done<void>): void
   /** Returns a fault for each router that does not match its wanted configuration. */
   faults(): readonly RouterFault[]
 }

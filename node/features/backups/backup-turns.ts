@@ -47,6 +47,8 @@ export type Subject = {
   readonly vm: VmId
   readonly rule: BackupRule
   readonly volume?: VolumeRecord | undefined
+  /** Set while the site's restore is not confirmed. The schedule then deletes no backup. */
+  readonly keepsAll?: boolean | undefined
 }
 type Wanted = Subject & { readonly name: string }
 

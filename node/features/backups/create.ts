@@ -6,6 +6,7 @@
  */
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
+import { describeFailure } from '../../../protocols/errors.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
@@ -13,7 +14,9 @@ import { positionAfter } from '../../../storage/backup/order.ts'
 import { attempt, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Named } from '../../rpc/call.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
-import { ask } from '../../toolkit/ask.ts'
+import { homeOf } from '../../state/mesh.ts'
+import { ask, askHere } from '../../toolkit/ask.ts'
+import { memory } from '../../toolkit/feature.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
@@ -50,6 +53,11 @@ const CAPTURE_MS = 7 * 86_400_000
 const LOOK_MS = 5_000
 /** The backup fails when the VM's host has answered no progress poll for this long. */
 const SILENT_MS = 600_000
+
+/** The least time between two scheduled backups that also look for changes of their site's set-up. */
+const SETUP_MS = 3_600_000
+
+const setupSavedMs = memory(() => new Map<string, number>())
 
 export const BACKUP_CREATION = {
   *'backup.create'(context, { params }) {
@@ -156,7 +164,29 @@ export function* write(
   const storedMs = Math.round(context.ports.clock.wallMs())
   const site = homeNameOf(context, terms.point.vm)
   job.phase('writing')
-  return yield* repositoryAt(context, place).save({ ...terms, ...(site && { site }), storedMs }, taskOf(job))
+  const made = yield* repositoryAt(context, place).save(
+    { ...terms, ...(site && { site }), storedMs },
+    taskOf(job),
+  )
+  yield* saveSetup(context, place, made)
+  return made
+}
+
+/**
+ * Brings the set-up of the VM's site in the repository up to date. Hosts report their changes for the repositories of
+ * rules, so a schedule does this only now and then, for a disk that was swapped. A failure does not undo the backup.
+ */
+function* saveSetup(context: Context, path: string, { point, schedule }: Backup): Routine {
+  const { site } = homeOf(context.agreement.mesh.state, point.vm)
+  const nowMs = context.ports.clock.nowMs()
+  const key = `${site} ${path}`
+  if (schedule !== undefined && nowMs - (setupSavedMs(context).get(key) ?? -Infinity) < SETUP_MS) return
+  setupSavedMs(context).set(key, nowMs)
+  const saved = yield* attempt(askHere(context, 'setup.save', { path, site }))
+  if (saved.ok) return
+  setupSavedMs(context).delete(key)
+  const text = `the set-up of the site of ${point.name} was not written to ${path}: ${describeFailure(saved.failure)}`
+  context.ports.events.record('host-note', { peer: context.config.identity.peerName, text })
 }
 
 export const describeBackup = ({ addedBytes, point }: Backup, place: string): JobResult => ({

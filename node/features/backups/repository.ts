@@ -3,10 +3,12 @@ import { type Done, refuse } from '../../../protocols/outcome.ts'
 import type {
   Backup,
   Listing,
+  Login,
   Named,
   Opened,
   Opening,
   Order,
+  SetupVersion,
   Swept,
   Task,
   Verified,
@@ -14,6 +16,7 @@ import type {
 import type { Drill } from '../../../storage/backup/repository.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import { transferOutside } from '../../toolkit/outside-transfers.ts'
+import { fingerprintOf, sealForOwner } from '../../vm/user-data/owner-key.ts'
 import type { Context } from './context.ts'
 
 /**
@@ -49,5 +52,22 @@ export function repositoryAt(context: Context, place: string) {
     sweep: (task: Task) => metered<Swept | undefined>(task, (...rest) => port.sweep(place, ...rest)),
     lastDrill: (vm: string) => waitFor<Drill | undefined>((done) => port.lastDrill(place, vm, done)),
     noteDrill: (vm: string, drill: Drill) => waitFor((done) => port.noteDrill(place, vm, drill, done)),
+    setups: (site?: string) => waitFor<SetupVersion[]>((done) => port.setups(place, site, done)),
+    readSetup: (version: SetupVersion) => waitFor<unknown>((done) => port.readSetup(place, version, done)),
+    writeSetup: (version: SetupVersion, content: object) =>
+      waitFor((done) => port.writeSetup(place, version, content, done)),
+    sealedKey: (owner: string, login?: Login) =>
+      waitFor<string | undefined>((done) => port.sealedKey(place, owner, login, done)),
+    /** Lets the owner's key of this peer's site open the repository. Returns whether the site has such a key. */
+    *sealKeyForOwner(): Routine<boolean> {
+      const { owner } = context.agreement.site.state
+      if (owner === undefined) return false
+      const id = fingerprintOf(owner.key)
+      const key = yield* waitFor<string | undefined>((done) => port.keyToSeal(place, id, done))
+      if (key === undefined) return true
+      const sealed = sealForOwner({ key }, owner.key, () => context.ports.secrets.make())
+      yield* waitFor((done) => port.writeSealedKey(place, id, sealed, done))
+      return true
+    },
   }
 }

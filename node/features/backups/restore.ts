@@ -8,23 +8,25 @@
  */
 import type { Epoch } from '../../../protocols/epoch.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { must, refuseIf } from '../../../protocols/outcome.ts'
+import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { type Point, withoutMemory } from '../../../protocols/points.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Call, FoundVm } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
+import { networkNamed } from '../../state/networks.ts'
 import { askHere } from '../../toolkit/ask.ts'
+import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { awaitJob } from '../../toolkit/jobs/remote-job.ts'
 import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
 import { endInterrupted, type Job, type JobResult, resumeJob } from '../../toolkit/jobs/runner.ts'
 import { fullNameOf, isHostLost, uniqueNameOf } from '../../toolkit/lookup.ts'
-import { writeSpec } from '../../vm/spec/stored-spec.ts'
+import { specOf, writeSpec } from '../../vm/spec/stored-spec.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { whyUnsupported, describePoint } from '../points/point-jobs.ts'
 import { readBackup, startVmJob } from './backup-jobs.ts'
 import { planRestore } from './restore-plan.ts'
 import { reviveAt, specHere } from './revival.ts'
-import { findBackup } from './selection.ts'
+import { type Chosen, findBackup } from './selection.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
@@ -42,7 +44,7 @@ function* restore(
   { method, params }: Call<Params<'backup.restore'>>,
 ): Routine<{ job: string }> {
   const { as, ifGone, path, start = true } = params
-  const chosen = yield* findBackup(context, params)
+  const chosen = withSetup(yield* findBackup(context, params), params)
   const { point } = chosen.backup
   const subject = { name: point.name, site: chosen.site }
   refuseIf(whyUnsupported(point, 'backup'))
@@ -56,6 +58,7 @@ function* restore(
   }
 
   const firstPlan = yield* planRestore(context, params, chosen)
+  if (firstPlan.kind === 'new') yield* checkNetworks(context, path, chosen)
   return yield* startVmJob(context, 'backup-restore', subject, function* (job) {
     if (ifGone && firstPlan.kind === 'in place') return leftAlone(context, firstPlan.vm)
     yield* readBackup(context, job, path, chosen.backup)
@@ -68,6 +71,31 @@ function* restore(
     job.endIfCancelled(`the restore of ${point.name}`)
     return yield* restoreInPlace(context, job, plan.vm, point.id)
   })
+}
+
+/** Gives the backup of a VM that is gone the name and the spec that `site restore` has made for it. */
+function withSetup(chosen: Chosen, { ifGone, setup }: Params<'backup.restore'>): Chosen {
+  if (setup === undefined || !ifGone) return chosen
+  const point = { ...chosen.backup.point, spec: setup.spec, name: specOf(setup).name }
+  return { ...chosen, backup: { ...chosen.backup, point } }
+}
+
+/** Refuses a VM whose network the mesh lacks, before its disks are read. */
+function* checkNetworks(context: Context, path: string, { backup, site }: Chosen): Routine {
+  const isMissing = (name: string): boolean => networkNamed(context.agreement.mesh.state, name) === undefined
+  const used = specOf(backup.point).nics.flatMap(({ network }) => network ?? [])
+  if (used.some(isMissing)) yield* tryToCatchUp(context, 'mesh')
+  const name = used.find(isMissing)
+  if (name === undefined) return
+  const saved = yield* attempt(askHere(context, 'setup.plan', { path, site }))
+  const step = saved.ok
+    ? saved.value.steps.find((each) => each.kind === 'network' && each.name === name)
+    : undefined
+  const why = `${backup.point.name} needs the network ${name}${step ? ` (${step.note})` : ''}, which the mesh lacks`
+  const next = step
+    ? `godwit site restore ${path}, which brings back the network with its rules, and the VMs`
+    : `godwit network create ${name} --subnet SUBNET, and then the same command`
+  refuse({ code: 'USAGE', why, next })
 }
 
 /**

@@ -15,10 +15,12 @@ import { awaitJob } from '../../toolkit/jobs/remote-job.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
 import { findPeer } from '../../toolkit/lookup.ts'
 import { claimMachine } from '../../toolkit/machine-claims.ts'
+import { withBridges } from '../../vm/spec/bridge-map.ts'
 import { revivedSpec } from '../../vm/spec/revived-spec.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { whyUnsupported, describePoint, pullPoint } from '../points/point-jobs.ts'
+import { fitted } from './fitting.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
@@ -28,12 +30,13 @@ import type { Context, Handlers } from './context.ts'
 export function* reviveAt(
   context: Context,
   job: Job,
-  point: Point,
+  saved: Point,
   site: Site,
-  { start = !wasOff(point) }: Params<'backup.restore'>,
+  { bridges, setup, start = !wasOff(saved) }: Params<'backup.restore'>,
 ): Routine<JobResult> {
   const { identity } = context.config
-  if (site.id === identity.site) return yield* reviveHere(context, job, point, start)
+  const point = { ...saved, spec: withBridges(saved, bridges) }
+  if (site.id === identity.site) return yield* reviveHere(context, job, point, start, setup)
   job.phase('starting')
   const order = { holder: identity.peer, point, start }
   const check = `godwit vm show ${site.name}/${point.name}`
@@ -53,11 +56,21 @@ export const BACKUP_REVIVAL = {
   },
 } satisfies Handlers
 
-function* reviveHere(context: Context, job: Job, point: Point, start: boolean): Routine<JobResult> {
+function* reviveHere(
+  context: Context,
+  job: Job,
+  point: Point,
+  start: boolean,
+  setup?: Params<'backup.restore'>['setup'],
+): Routine<JobResult> {
   // Checks that the VM does not already run, because another command may have brought it back meanwhile.
   yield* claimMachine(context, job, { id: point.vm, name: point.name, getsNewId: true })
-  const { dropped, spec } = specHere(context, point)
-  const twin = { as: point.name, isolated: false, isTwin: true, start }
+  const revived = specHere(context, point)
+  const fit = setup && (yield* fitted(context, point, revived.spec))
+  const { spec } = fit ?? revived
+  const dropped = [...revived.dropped, ...(fit?.dropped ?? [])]
+  const placing = { addresses: setup?.addresses, isParked: fit?.isParked }
+  const twin = { as: point.name, isolated: false, isTwin: true, start, ...placing }
   const { barred, id, on, renamed } = yield* createFrom(context, job, point, twin, spec)
   return {
     ...describePoint(point),
@@ -67,6 +80,7 @@ function* reviveHere(context: Context, job: Job, point: Point, start: boolean): 
     ...(!start && { state: 'stopped' }),
     ...(renamed && { renamed }),
     ...(barred && { barred }),
+    ...(fit?.misfit && { misfit: fit.misfit }),
     ...(dropped.length > 0 && { without: dropped.join(', ') }),
   }
 }

@@ -96,8 +96,9 @@ function* askWriter(context: Context, { rule, vm, volume }: Subject): Routine<An
     const why = 'a rule has it write backups'
     yield* spawn(askHere(context, 'peer.wake', { name: id, why, dryRun: false }))
   }
-  if (volume === undefined) return yield* ask(context, id, 'backup.tend', { name: vm, rule })
-  return yield* ask(context, id, 'backup.tend-volume', { name: vm, rule, volume })
+  const order = { name: vm, rule, ...(context.agreement.site.state.restore && { keepsAll: true }) }
+  if (volume === undefined) return yield* ask(context, id, 'backup.tend', order)
+  return yield* ask(context, id, 'backup.tend-volume', { ...order, volume })
 }
 
 function* isCurrent(context: Context, { content, name }: VolumeRecord): Routine<boolean> {
@@ -108,21 +109,21 @@ function* isCurrent(context: Context, { content, name }: VolumeRecord): Routine<
 
 export const BACKUP_SCHEDULE = {
   /** Queues any due work for a VM's backup rule. Answers at once, with the failures of earlier runs. */
-  'backup.tend'(context, { params: { name: vm, rule } }) {
-    const answer = request(context, { vm, rule })
+  'backup.tend'(context, { params: { keepsAll, name: vm, rule } }) {
+    const answer = request(context, { vm, rule, keepsAll })
     // A host that has just restarted lacks the findings, and would count a backup that they speak against.
     const { newestMs: _, ...whys } = answer
     return speakAgainst(context.findings.of(vm), rule.to) ? whys : answer
   },
 
-  'backup.tend-volume'(context, { params: { name: vm, rule, volume } }) {
+  'backup.tend-volume'(context, { params: { keepsAll, name: vm, rule, volume } }) {
     const site = siteIdOfVm(vm)
     // The named host is trusted with the volume's image as far as its site is, so it must belong to the asking site.
     const isAtSite =
       volume.content === undefined || context.agreement.mesh.state.peers[volume.host ?? '']?.site === site
     if (vm !== volumeIdOf(site, volume.name) || !isAtSite)
       refuse({ code: 'FRAME_INVALID', at: 'volume', expected: 'one of that site' })
-    return request(context, { vm, rule, volume })
+    return request(context, { vm, rule, volume, keepsAll })
   },
 
   *'backup.exists'(context, { params: { name: vm, rule } }) {
@@ -254,7 +255,7 @@ function* store(
   const made = yield* write(context, job, to, { point, position, schedule, ...volume })
   subject.turn.newestMs = made.point.atMs
   context.findings.record(subject.vm, { kind: 'backup', to })
-  const pruned = yield* attempt(prune(context, job, to, overdue([...earlier, made])))
+  const pruned = yield* attempt(prune(context, job, to, subject.keepsAll ? [] : overdue([...earlier, made])))
   if (pruned.ok) return describeBackup(made, to)
   const why = `the backup was made, but old ones were not pruned: ${describeFailure(pruned.failure)}`
   refuse({ code: 'BACKUP_PLACE', place: to, why })

@@ -33,7 +33,15 @@ export const BACKUP_UPKEEP = {
     const opened = yield* attempt(repositoryAt(context, path).open(opening))
     if (opening.writes || !opened.ok) context.backupTurns.retry(path)
     const { isFresh, key = '' } = must(opened)
-    return { key, isFresh, via: `${siteName}/${peerName}` }
+    // A repository that can only be read still opens. Its next backup then fails, and says why.
+    const sealing =
+      opening.writes && key !== '' ? yield* attempt(repositoryAt(context, path).sealKeyForOwner()) : undefined
+    const isSealed = sealing?.ok === true && sealing.value
+    return { key, isFresh, via: `${siteName}/${peerName}`, ...(isSealed && { isSealed }) }
+  },
+
+  *'backup.sealed-key'(context, { params: { login, owner, path } }) {
+    return { sealed: yield* repositoryAt(context, path).sealedKey(owner, login) }
   },
 
   *'backup.places'(context) {

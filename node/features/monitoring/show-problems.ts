@@ -26,6 +26,7 @@ import { findOverdueTakeovers } from './problems/overdue-takeovers.ts'
 import { type Known, problemsOf } from './problems/problems.ts'
 import { survivalOf } from './problems/survival.ts'
 import { trustLines } from './problems/trust.ts'
+import { setupNotesOf } from './problems/setup-notes.ts'
 import { withoutCopyOf } from './problems/without-copy.ts'
 import { addRemedyFacts } from './remedy-facts.ts'
 import { problemsIn } from './scoped-problems.ts'
@@ -48,6 +49,7 @@ export const STATUS = {
       ...(trust.length > 0 && { trust }),
       ...(survival && { survival }),
       ...withoutCopyOf(known.vms),
+      ...setupNotesOf(context),
     }
   },
   *problems(context) {

@@ -1,7 +1,7 @@
 /**
  * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
  *
- * Other features may import: costs.ts, host/bridge-map.ts, host/former-home.ts, host/live-checks.ts,
+ * Other features may import: costs.ts, host/former-home.ts, host/live-checks.ts,
  * host/standby-chunks.ts, planned-steps.ts, plans/plans.ts, recorded-moves.ts, start-here.ts.
  */
 import type { Routine } from '../../base/routine.ts'

@@ -120,17 +120,23 @@ export const NETWORK_WAYS = {
 } satisfies Handlers
 
 /**
- * Opens an ingress on a host. It issues an address for a new ingress host and for a laptop, and writes the laptop's
- * address into `way`.
+ * Opens an ingress on a host. It issues an address for a new ingress host and for a laptop that has none, and writes
+ * the laptop's address into `way`.
  */
-function* open(context: Context, terms: ChangeOptions, host: PeerId, way: Opening): Routine<NetworkChange> {
+export function* open(
+  context: Context,
+  terms: ChangeOptions,
+  host: PeerId,
+  way: Opening,
+): Routine<NetworkChange> {
   const { dryRun, network } = terms
   const held = network.entries?.[host] === undefined ? { ...UNISSUED } : undefined
   const command: MeshCommand = { kind: 'way-open', network: network.id, host, ...(held && { held }), way }
   rehearse(context, network, command)
   const holders = new Map<Held, string>()
   if (held !== undefined) holders.set(held, host)
-  if (way.kind === 'laptop') holders.set(way.laptop, way.laptop.key)
+  if (way.kind === 'laptop' && way.laptop.address === UNISSUED.address)
+    holders.set(way.laptop, way.laptop.key)
   if (dryRun && holders.size > 0) refuseIf(whyNoAddress(context, network.name))
   const addresses: IssuedAddress[] = []
   try {

@@ -58,7 +58,7 @@ type NewVm = Pick<Params<'vm.copy'>, 'as' | 'isolated' | 'start'> & {
   /** Whether the VM belongs to a drill, and is deleted when the job has released it or has ended. */
   readonly isDrill?: boolean
   readonly replaces?: string
-}
+} & Pick<Params<'vm.create-from'>, 'addresses' | 'isParked'>
 
 function* startClone(
   context: Context,
@@ -95,7 +95,7 @@ export function* createFrom(
   context: Context,
   job: Job,
   point: Point,
-  { as, host, isDrill, isolated, isTwin = false, start, replaces }: NewVm,
+  { addresses, as, host, isDrill, isolated, isParked, isTwin = false, start, replaces }: NewVm,
   written = copiedSpec(specOf(point), as, isolated),
 ): Routine<JobResult & { id: string; on: string }> {
   job.endIfCancelled(`the copy of ${point.name}`)
@@ -104,6 +104,8 @@ export function* createFrom(
   const terms = {
     spec: writeSpec(spec),
     ...(replaces && { replaces }),
+    ...(addresses?.length && { addresses }),
+    ...(isParked && { isParked }),
     disks: point.disks,
     host: host ?? context.config.identity.peer,
     start: start && spec.barred === undefined,

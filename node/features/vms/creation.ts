@@ -4,6 +4,7 @@
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
+import type { IssuedAddress } from '../../../protocols/networks.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Origin } from '../../../protocols/points.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
@@ -76,9 +77,11 @@ type Order = {
    * a fleet creates in place of a lost one.
    */
   readonly mayUseReserve?: boolean | undefined
+  readonly addresses?: IssuedAddress[] | undefined
+  readonly isParked?: boolean | undefined
   readonly start: boolean
   readonly early?: boolean | undefined
-  readonly dryRun?: boolean
+  readonly dryRun?: boolean | undefined
   readonly earlier?: Params<'vm.create'>['earlier']
   readonly queued?: Ticket | undefined
 }
@@ -117,12 +120,12 @@ export const VM_CREATION = {
   },
 
   *'vm.create-from'(context, call) {
-    const { disks, host, isDrill, origin, replaces, spec, start, twinOf } = call.params
+    const { disks, host, isDrill, spec, ...terms } = call.params
     yield* committedAtLeader(context, call)
     const [unknown] = unsupportedIn({ spec })
     if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
     const images = disks.map((disk) => ({ ...disk, dataBytes: 0 }))
-    const order = { disks: images, origin, preferred: host, replaces, start, twinOf }
+    const order = { ...terms, disks: images, preferred: host }
     return yield* create(context, { ...order, mayUseReserve: isDrill, spec: () => specOf({ spec }) })
   },
 } satisfies Handlers
@@ -238,7 +241,7 @@ function* create(context: Context, order: Order): Routine<Created> {
   ]
   const answer = { ...created, ...(warnings.length > 0 && { warnings }) }
   const commit = (): Routine<unknown> =>
-    withAddresses(context, vm, (addresses) =>
+    withAddresses(context, { ...vm, addresses: order.addresses }, (addresses = order.addresses) =>
       proposeSite(context, { ...entry, ...(addresses && { addresses }) }),
     )
   try {
@@ -281,6 +284,7 @@ function* chooseHost(context: Context, order: Order, { id, ...vm }: NewVm, hosts
     following: isFailover ? tiedAt(mesh, homeOf(mesh, replaces).site) : [],
     isHostNamed: order.required !== undefined,
     isNew: order.origin === undefined,
+    ...(order.isParked && { isParked: true }),
   }
   const given = { preferred: preferred === undefined ? [] : [preferred], isFailover }
   const images = order.disks.map(({ image, dataBytes }) => ({ image, dataBytes }))

@@ -4,7 +4,8 @@
  * names the backup repository.
  */
 import { z } from 'zod'
-import { PING_URL_MAX } from '../../../protocols/limits.ts'
+import { PING_URL_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { issuedAddresses } from '../../../protocols/networks.ts'
 import { point } from '../../../protocols/points.ts'
 import { backupFindings } from '../../../storage/backup-findings.ts'
 import { volumeRecord } from '../../state/volume-record.ts'
@@ -45,12 +46,32 @@ const endpoint = z
   .max(256)
   .regex(/^https?:\/\/(\[[0-9a-f:]+\]|[\w.-]+)(:\d{1,5})?\/?$/i, 'write https://host or https://host:port')
 
+const login = z
+  .strictObject({
+    endpoint: endpoint.optional(),
+    region: z
+      .string()
+      .regex(/^[\w-]{1,64}$/)
+      .optional(),
+    accessKeyId: secret,
+    secretAccessKey: secret,
+  })
+  .optional()
+
+/** New names for bridges or pools, by their old names. */
+export const nameMap = z.record(z.string().max(64), z.string().min(1).max(64)).optional()
+
 const restoreOrder = ofVm.extend({
   as: z.string().max(256).optional(),
   start: z.boolean().optional().describe('when absent a copy starts, and a VM that is gone starts if it ran'),
   to: typedName.optional().describe('the site at which a VM that is gone comes back, instead of its own'),
   force: flag.describe('also while a site that may have the VM is silent'),
   ifGone: flag.describe('leave a VM alone that the mesh has'),
+  bridges: nameMap.describe('for a VM that is gone: the bridges that it gets, by those that it had'),
+  setup: z
+    .strictObject({ spec: z.string().max(SPEC_BYTES_MAX), addresses: shaped(issuedAddresses) })
+    .optional()
+    .describe('set by `site restore`: what the VM gets at this site, even if it must stay off to fit'),
 })
 
 export const BACKUPS = {
@@ -58,17 +79,7 @@ export const BACKUPS = {
   'backup.open': {
     params: atPlace.extend({
       key: z.string().max(4_096).optional().describe('a text with the key'),
-      login: z
-        .strictObject({
-          endpoint: endpoint.optional(),
-          region: z
-            .string()
-            .regex(/^[\w-]{1,64}$/)
-            .optional(),
-          accessKeyId: secret,
-          secretAccessKey: secret,
-        })
-        .optional(),
+      login,
       plain: flag,
       writes: flag,
       isNew: flag,
@@ -77,10 +88,19 @@ export const BACKUPS = {
       key: z.string().describe('empty for plain backups'),
       isFresh: z.boolean().describe('the key is new, and the operator has to keep it'),
       via: z.string().describe('this peer, as site/name'),
+      isSealed: z.boolean().optional().describe("the owner's key of this site opens the repository"),
     }),
     kind: 'backup-place',
     changes: true,
     secret: true,
+    reaches: 'files',
+  },
+  /** Reads the key of a repository as it was sealed for the owner's key with this fingerprint. */
+  'backup.sealed-key': {
+    params: atPlace.extend({ owner: z.string().regex(/^[0-9a-f]{16}$/), login }),
+    answer: z.object({ sealed: z.string().optional() }),
+    kind: 'backup-sealed-key',
+    changes: false,
     reaches: 'files',
   },
   /** Lists the repositories that this peer has opened and not disconnected. */
@@ -220,6 +240,9 @@ const tended = z.object({
   drilledMs: z.int().min(0).optional(),
 })
 
+/** With `keepsAll`, the schedule deletes no backup. */
+const tending = z.strictObject({ name: vm, rule: backupRule.strip(), keepsAll: z.boolean().optional() })
+
 export const BACKUP_QUESTIONS = {
   /** Asks the VM's host to make a recovery point for a backup. */
   'backup.capture': {
@@ -258,13 +281,13 @@ export const BACKUP_QUESTIONS = {
    * failures of the last backup and the last drill, if any.
    */
   'backup.tend': {
-    params: z.strictObject({ name: vm, rule: backupRule.strip() }),
+    params: tending,
     answer: tended,
     askers: 'mesh',
   },
   /** Works like `backup.tend` for a free volume. `name` is the id of its backups. Each host of its site asks. */
   'backup.tend-volume': {
-    params: z.strictObject({ name: vm, rule: backupRule.strip(), volume: shaped(volumeRecord) }),
+    params: tending.extend({ volume: shaped(volumeRecord) }),
     answer: tended.extend({ isSaved: z.boolean().optional() }),
     askers: 'mesh',
   },

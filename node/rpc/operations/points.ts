@@ -12,6 +12,7 @@ import { epoch } from '../../../protocols/epoch.ts'
 import { origin, point, SNAPSHOT_NAME } from '../../../protocols/points.ts'
 import type { Shape } from '../../../protocols/shape.ts'
 import { protection } from '../../vm/spec/spec-protection.ts'
+import { issuedAddresses } from '../../../protocols/networks.ts'
 import { changesVm, flag, named, type Rows, startsJob, typedName, VM_ID, ruleDryRun } from './row.ts'
 
 /** Wraps a shape of protocols/ as a zod schema for use in a request. Fields that the shape does not know are dropped. */
@@ -277,6 +278,11 @@ export const POINT_QUESTIONS = {
       twinOf: vm.optional(),
       /** Whether the VM only tests a recovery, and may thus use the same memory as a real recovery. */
       isDrill: z.boolean().optional(),
+      /** The addresses that a VM from a backup gets again. */
+      addresses: shaped(issuedAddresses).optional(),
+      /** Whether a VM that is barred from starting may go to a host that lacks what it needs to run. */
+      isParked: z.boolean().optional(),
+      dryRun: z.boolean().optional(),
     }),
     answer: z.object({ id: z.string(), name: z.string(), host: z.string(), epoch: z.string() }),
     askers: 'site',

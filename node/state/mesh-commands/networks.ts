@@ -1,16 +1,18 @@
 /** Commands that create and delete networks, and give their blocks of addresses to sites (../networks.ts). */
-import { NETWORKS } from '../../../protocols/features.ts'
+import { NETWORKS, PROTECTED_SITES } from '../../../protocols/features.ts'
 import { siteId, ulid } from '../../../protocols/ids.ts'
 import { overlaps } from '../../../protocols/ipv4.ts'
-import { BLOCKS_MAX, NETWORKS_MAX } from '../../../protocols/limits.ts'
-import { issuedAddress } from '../../../protocols/networks.ts'
-import { failed, ok } from '../../../protocols/outcome.ts'
+import { BLOCKS_MAX, NETWORK_RULES_MAX, NETWORKS_MAX } from '../../../protocols/limits.ts'
+import { issuedAddress, networkRule } from '../../../protocols/networks.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { boolean, integer, list } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
+import type { MeshState } from '../mesh.ts'
 import {
   blockCount,
   blockOf,
   blocksOf,
+  type MeshNetwork,
   networkFields,
   networkNamed,
   networksOf,
@@ -33,19 +35,25 @@ export const NETWORK_COMMANDS = {
     level: NETWORKS,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply(state, network) {
-      const { id, name, project, subnet } = network
-      if (state.networks?.[id] !== undefined) return ok(undefined)
-      if (networkNamed(state, name)) return failed({ code: 'NAME_TAKEN', what: 'network', name })
-      if (project !== undefined && !projectNamed(state, project))
-        return failed({ code: 'NOT_FOUND', what: 'project', name: project })
-      const other = networksOf(state).find((each) => overlaps(each.subnet, subnet))
-      if (other) return failed({ code: 'SUBNET_IN_USE', subnet, other: other.subnet, name: other.name })
-      if (networksOf(state).length >= NETWORKS_MAX)
-        return failed({ code: 'RATE_LIMITED', what: { say: 'networks' }, retryAfterMs: 0 })
-      const empty = { rules: [], blocks: {}, returned: {}, generation: generationOf(state), reported: {} }
-      ;(state.networks ??= {})[id] = { ...network, ...empty }
-      return ok(undefined)
+    apply: (state, network) => create(state, network, { rules: [], blocks: {} }),
+  }),
+
+  /**
+   * Creates a network from a backup, with its rules, so that it is never more open than it was. No pool gets the blocks
+   * in `reserved`, so their addresses stay free for those who had them. `site` is the site that restores the network.
+   */
+  'network-restore': meshRow({
+    ...networkFields,
+    rules: list(networkRule, NETWORK_RULES_MAX),
+    site: siteId,
+    reserved: list(integer(0, BLOCKS_MAX - 1), BLOCKS_MAX),
+  })({
+    level: PROTECTED_SITES,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, { reserved, rules, site, ...network }) {
+      const blocks = Object.fromEntries(reserved.map((at) => [at, { site, pool: '' }]))
+      return create(state, network, { rules, blocks })
     },
   }),
 
@@ -115,4 +123,23 @@ export const NETWORK_COMMANDS = {
       return ok(undefined)
     },
   }),
+}
+
+function create(
+  state: MeshState,
+  network: Pick<MeshNetwork, keyof typeof networkFields>,
+  content: Pick<MeshNetwork, 'blocks' | 'rules'>,
+): Outcome<undefined> {
+  const { id, name, project, subnet } = network
+  if (state.networks?.[id] !== undefined) return ok(undefined)
+  if (networkNamed(state, name)) return failed({ code: 'NAME_TAKEN', what: 'network', name })
+  if (project !== undefined && !projectNamed(state, project))
+    return failed({ code: 'NOT_FOUND', what: 'project', name: project })
+  const other = networksOf(state).find((each) => overlaps(each.subnet, subnet))
+  if (other) return failed({ code: 'SUBNET_IN_USE', subnet, other: other.subnet, name: other.name })
+  if (networksOf(state).length >= NETWORKS_MAX)
+    return failed({ code: 'RATE_LIMITED', what: { say: 'networks' }, retryAfterMs: 0 })
+  const empty = { returned: {}, generation: generationOf(state), reported: {} }
+  ;(state.networks ??= {})[id] = { ...network, ...content, ...empty }
+  return ok(undefined)
 }

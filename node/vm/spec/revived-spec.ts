@@ -2,6 +2,7 @@
 import type { VmId } from '../../../protocols/ids.ts'
 import { metaDataOf } from '../user-data/meta-data.ts'
 import { isSynchronous } from '../protection/protection.ts'
+import type { OwnProtection } from './spec-protection.ts'
 import type { VmSpec } from './spec.ts'
 import { keptUuid } from '../uuid.ts'
 import { clausesIn } from '../clauses.ts'
@@ -34,13 +35,8 @@ export function revivedSpec(
     return all.filter(has)
   }
   const dependsOn = present(before.dependsOn, mesh.hasVm, (name) => `its dependency on ${name}`)
-  const { backups: rules = [], replicas: holders = [], remoteRpo, rpo, ...rule } = protect ?? {}
-  const backups = present(
-    rules,
-    ({ via }) => mesh.hasPeer(via),
-    ({ to, via }) => `its backups to ${to} via ${via}`,
-  )
-  const replicas = present(holders, mesh.hasHolder, (name) => `its replicas at ${name}`)
+  const rule = protect && revivedRule(protect, mesh)
+  dropped.push(...(rule?.dropped ?? []))
   const namesPlace = (text: string): boolean =>
     clausesIn([text]).every(({ kind, name, test, values }) => {
       if (kind === 'rtt') return mesh.hasSite(name)
@@ -58,15 +54,31 @@ export function revivedSpec(
     nics: nics.map((nic, index) => ({ ...nic, mac: nic.mac ?? mesh.macOf(index) })),
     dependsOn,
     ...(mesh.hadSeed && { cloudInit: { userData: '', ...cloudInit, metaData: metaDataOf(vm, before) } }),
-    ...(protect && {
-      // The rpo is dropped with the last replica, because `vm set` refuses a spec with an rpo and no replica.
-      protect: {
-        ...rule,
-        ...(backups.length > 0 && { backups }),
-        ...(replicas.length > 0 && { replicas, ...(remoteRpo !== undefined && { remoteRpo }) }),
-        ...(rpo !== undefined && (replicas.length > 0 || isSynchronous({ rpo })) && { rpo }),
-      },
-    }),
+    ...(rule && { protect: rule.protect }),
   }
   return { spec, dropped }
+}
+
+/** Returns a rule of protection without the writers and holders that this mesh lacks, and names those in `dropped`. */
+export function revivedRule(
+  before: OwnProtection,
+  mesh: Pick<Mesh, 'hasHolder' | 'hasPeer'>,
+): { protect: OwnProtection; dropped: string[] } {
+  const { backups: rules = [], replicas: holders = [], remoteRpo, rpo, ...rule } = before
+  const backups = rules.filter(({ via }) => mesh.hasPeer(via))
+  const replicas = holders.filter(mesh.hasHolder)
+  const dropped = [
+    ...rules
+      .filter((each) => !backups.includes(each))
+      .map(({ to, via }) => `its backups to ${to} via ${via}`),
+    ...holders.filter((each) => !replicas.includes(each)).map((name) => `its replicas at ${name}`),
+  ]
+  // The rpo is dropped with the last replica, because `vm set` refuses a spec with an rpo and no replica.
+  const protect = {
+    ...rule,
+    ...(backups.length > 0 && { backups }),
+    ...(replicas.length > 0 && { replicas, ...(remoteRpo !== undefined && { remoteRpo }) }),
+    ...(rpo !== undefined && (replicas.length > 0 || isSynchronous({ rpo })) && { rpo }),
+  }
+  return { protect, dropped }
 }

@@ -36,6 +36,8 @@ import { QEMU } from '../runtimes.ts'
 import { container, shortName } from './spec-container.ts'
 import { settings } from './program-spec.ts'
 
+export const MEMORY_MIB_MIN = 16
+
 export const vmName = plainName
 
 export const label = z
@@ -88,7 +90,7 @@ export const storedSpec = z.strictObject({
     ),
   memoryMiB: z
     .int()
-    .min(16)
+    .min(MEMORY_MIB_MIN)
     .max(16 * 1024 * 1024)
     .default(512)
     .describe('memory in MiB, or `memory` with a unit'),

@@ -11,7 +11,6 @@ commands:
   export AWS_ACCESS_KEY_ID=YOUR_ID AWS_SECRET_ACCESS_KEY=YOUR_SECRET: &bucket
     lacks: an S3 server; test/drills/recovery/backups.test.ts writes backups to a bucket
   godwit vm backup web --to s3://acme/godwit --endpoint https://s3.example.com: *bucket
-  godwit backup key s3://acme/godwit > bucket.key: *bucket
   godwit backup list s3://acme/godwit: *bucket
   apt install guestfish:
     before: lab guestfish
@@ -23,10 +22,9 @@ commands:
     seconds: 400
   godwit vm files web --from /var/backups/godwit get /srv/shop --to shop:
     seconds: 400
-  godwit backup restore /var/backups/godwit --all --key-file backup.key --yes:
-    before: godwit vm delete web web-saved --yes
-  godwit backup verify /var/backups/godwit:
-    # The restored VM is a new VM, so its rule makes a first backup of it.
-    before: lab until '[ "$(godwit backup list /var/backups/godwit -o csv,noheader | wc -l)" -ge 3 ]'
+  godwit site restore /var/backups/godwit --key-file owner.key --dry-run:
+    # test/drills/recovery/site-restore.test.ts has a blank host. Here the deletion only has to reach the set-up.
+    before: godwit vm delete web-saved --yes; sleep 40
+    seconds: 90
   godwit backup drill /var/backups/godwit web --check 'test -s /srv/shop/prices.csv':
     seconds: 240

@@ -7,6 +7,7 @@ const WITHOUT_DISKS = [
   'alert',
   'network',
   'operator',
+  'owner-key',
   'policy',
   'project',
   'raft',
@@ -46,6 +47,9 @@ export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
     'balance.start',
     'peer.sleep',
     'peer.wake',
+    'setup.restore',
+    'setup.restore-vm',
+    'site.confirm',
   ],
   'They end a host or a site for good, and the lab has none to spare. The chain does that with real peers.': [
     'peer.remove',

@@ -42,6 +42,8 @@ const DESTROYING: Readonly<Record<string, readonly string[]>> = {
   leave: [''],
   'site remove': ['hill'],
   'site limit': ['hill'],
+  'owner-key create': [''],
+  'owner-key set': ['--site hill'],
   'image rm': ['data'],
   'image prune': ['--force'],
   'volume delete': ['stock'],
@@ -76,6 +78,7 @@ const ENDING_GUESTS = [
 /** The commands that change something, and destroy no data, recovery point or protection. */
 const HARMLESS =
   'init, join, login, rebalance, run, wait, site grant, site witness, site overdraw, site prices, ' +
+  'site restore, site confirm, owner-key confirm, ' +
   'site evacuate, site return, peer address, peer drain, peer restart, peer sleep, peer wake, ' +
   'peer label, raft transfer, raft snapshot save, raft confirm, vm create, vm import, vm export, ' +
   'vm move, vm start, vm stop, vm pause, vm resume, vm restart, vm reset, vm rename, vm seal, vm cp, ' +
@@ -133,6 +136,7 @@ async function furnish(t: ExecutionContext, stage: Stage): Promise<void> {
       `vm backup ${site}/${name} --to /nas --plain --every 1d`,
     ])
       await run(line)
+    await run('owner-key create', `${site}-1`)
   }
   await stage.until('replicas', async () => (await ask('replica.list')).length === 2)
   await stage.until('the report of hill', async () => (await ask('vm.list')).length === 2)
@@ -143,11 +147,11 @@ function holdingsOf(stage: Stage): unknown {
   return stage.cluster.hosts.map(({ node, hypervisor }) => {
     if (node === undefined) return undefined
     const { agreement, points } = node.context
-    const { images, policies, protect, vms } = agreement.site.state
+    const { images, owner, policies, protect, vms } = agreement.site.state
     const { networks, peers, projects, queue, sites, tokens } = agreement.mesh.state
     return JSON.stringify({
       vms: Object.values(vms).map(({ epoch, name, spec, wanted }) => [name, epoch, spec, wanted]),
-      site: [images, policies, protect],
+      site: [images, owner, policies, protect],
       mesh: [networks, peers, projects, queue, sites, tokens].map((each) => Object.keys(each ?? {})),
       points: points.holdings.vms().flatMap((vm) => points.holdings.of(vm).map(({ point }) => point.id)),
       guests: [...hypervisor.host.guests.keys()],

@@ -4,7 +4,7 @@ import { isOfProgram } from '../../../vm/runtimes.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
 import { HOW_TO_CHECK, isCheck } from '../../../vm/check-text.ts'
 import { bwlimitFlag, bwlimitOf } from '../../input/bwlimit.ts'
-import { type Command, OWN } from '../../command.ts'
+import { camel, type Command, OWN } from '../../command.ts'
 import { DRY_RUN, YES } from '../../input/confirmation.ts'
 import { usage } from '../../failures.ts'
 import type { Moves } from '../../../features/moves/plans/move-steps.ts'
@@ -167,10 +167,13 @@ function windowOf(text: string): { from: number; until: number } {
   return parseHours(text) ?? usage(`--cutover-window ${text}: write two times of the day: 02:00-04:00`)
 }
 
-export function bridgesOf(session: Session): Record<string, string> {
-  const pairs = session.list('mapBridge').map((text) => text.split('='))
+export const bridgesOf = (session: Session): Record<string, string> => pairsOf(session, 'bridge')
+
+/** Reads an option such as --map-bridge, whose values give new names to things of one kind. */
+export function pairsOf(session: Session, kind: 'bridge' | 'pool'): Record<string, string> {
+  const pairs = session.list(camel(`map-${kind}`)).map((text) => text.split('='))
   const wrong = pairs.find(([here, there, ...more]) => !here || !there || more.length > 0)
-  if (wrong !== undefined) usage(`--map-bridge ${wrong.join('=')}: write the bridge here=the bridge there`)
+  if (wrong !== undefined) usage(`--map-${kind} ${wrong.join('=')}: write the ${kind} here=the ${kind} there`)
   return Object.fromEntries(pairs) as Record<string, string>
 }
 

@@ -12,6 +12,7 @@ import { afterBackupRestore, afterRestore, withAdvice } from '../../right-comman
 import { VM } from '../arguments.ts'
 import { ACCESS, openRepository, placeOf, WHERE } from '../backup-access.ts'
 import { DETACH, finish, runJob } from '../job.ts'
+import { bridgesOf, MAP_BRIDGE } from './vm-move.ts'
 import { refuseIf } from '../../../../protocols/outcome.ts'
 import { whyNotWholePoint } from '../../../rpc/exact-names.ts'
 
@@ -42,6 +43,7 @@ export const GONE_VM_OPTIONS: readonly OptionRow[] = [
   },
   { flags: '--force', summary: 'create it although a silent site may still run it' },
   { flags: '--no-start', summary: 'leave a new VM off, also if it ran when the backup was made' },
+  { ...MAP_BRIDGE, summary: 'put a new VM on another bridge than it had: vmbr0=br0' },
 ]
 
 const BACKUP_OPTIONS = [...GONE_VM_OPTIONS, ...ACCESS]
@@ -137,7 +139,7 @@ async function restoreVm(session: Session): Promise<number> {
 
 function isTyped({ values }: Session, flag: string): boolean {
   if (flag.startsWith('--no-')) return values[camel(flag.slice('--no-'.length))] === false
-  return values[camel(flag.slice('--'.length))] !== undefined
+  return [values[camel(flag.slice('--'.length))] ?? []].flat().length > 0
 }
 
 export async function restore(session: Session, choice: Choice, id?: string): Promise<number> {
@@ -158,6 +160,7 @@ export const backupTermsOf = (session: Session) => ({
   as: session.text('as'),
   to: session.text('to'),
   force: session.has('force'),
+  bridges: session.list('mapBridge').length > 0 ? bridgesOf(session) : undefined,
   start: session.values['start'] === false ? false : undefined,
 })
 

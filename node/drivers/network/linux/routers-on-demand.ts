@@ -3,11 +3,14 @@
  * of an earlier process.
  */
 import { createHmac, createPrivateKey, createPublicKey } from 'node:crypto'
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
+import { mkdir } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { failureOf } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../../../protocols/outcome.ts'
+import { writeWhole } from '../../../../storage/files/system/durable.ts'
 import type { Routers } from '../router.ts'
 import type { Taps } from '../taps.ts'
 import type { LinuxRouters } from './routers.ts'
@@ -25,10 +28,13 @@ type RouterOptions = {
   readonly peer: PeerId
   /** The peer's secret seed, from which the WireGuard keys for laptop access are derived. */
   readonly seed: Uint8Array
+  /** The folder of the keys that replace derived ones. Each file has the id of its network as its name. */
+  readonly keysFolder: string
   readonly underlay: Underlay
 }
 
 export function routersOnDemand({
+  keysFolder,
   peer,
   seed,
   underlay,
@@ -36,13 +42,20 @@ export function routersOnDemand({
   // The routers' files are in /run, because dnsmasq may not enter the data folder. Like the routers, they are gone
   // after a reboot.
   const folder = `/run/godwit-routers-${peer}`
+  const keyFile = (network: string): string => join(keysFolder, network)
   const secretOf = (network: string): Buffer =>
-    createHmac('sha256', seed).update(`laptops ${network}`).digest()
+    existsSync(keyFile(network))
+      ? readFileSync(keyFile(network))
+      : createHmac('sha256', seed).update(`laptops ${network}`).digest()
+  const laptopSecret = (network: string): string => secretOf(network).toString('base64')
+  async function setLaptopSecret(network: string, secret: string): Promise<void> {
+    await mkdir(dirname(keyFile(network)), { recursive: true, mode: 0o700 })
+    await writeWhole(keyFile(network), (file) => file.writeFile(Buffer.from(secret, 'base64')), 0o600)
+  }
   let linux: LinuxRouters | undefined
   let loading: Promise<LinuxRouters> | undefined
   const load = async (): Promise<LinuxRouters> => {
     const adapter = await import('./routers.ts')
-    const laptopSecret = (network: string): string => secretOf(network).toString('base64')
     return (linux = new adapter.LinuxRouters({ peer, folder, laptopSecret, underlay }))
   }
   const pathsTo: Taps['pathsTo'] = (vm) => linux?.pathsTo(vm) ?? []
@@ -72,6 +85,8 @@ export function routersOnDemand({
       })
       return createPublicKey(key).export({ format: 'der', type: 'spki' }).subarray(-32).toString('base64')
     },
+    laptopSecret,
+    setLaptopSecret: (network, secret, done) => answer(setLaptopSecret(network, secret), done),
     faults: () => linux?.faults() ?? [],
     close: async () => (await loading?.catch(() => undefined))?.close(),
     tapOf: (vm, network) => planned(async () => (await linux?.serving(vm, network, false))?.tapOf(vm)),

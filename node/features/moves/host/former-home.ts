@@ -22,7 +22,7 @@ import { siteRule } from '../../../vm/protection/site-rule.ts'
 import type { Context } from '../../../toolkit/context.ts'
 import { macOf } from '../../../vm/mac.ts'
 import { specOf, writeSpec } from '../../../vm/spec/stored-spec.ts'
-import { type BridgeMap, nicKey, withBridges } from './bridge-map.ts'
+import { type BridgeMap, nicKey, withBridges } from '../../../vm/spec/bridge-map.ts'
 import { ruleForReplicas } from '../../../vm/protection/rule-kinds.ts'
 
 type Named = { readonly name: string; readonly spec: string }

@@ -5,7 +5,7 @@
 import type { Resumed, Source } from '../../../../migration/move/source.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { MoveNote } from '../../../../storage/records.ts'
-import type { BridgeMap } from './bridge-map.ts'
+import type { BridgeMap } from '../../../vm/spec/bridge-map.ts'
 
 /**
  * The interval at which the move's record on disk notes that the guest still runs. If the guest is paused while the

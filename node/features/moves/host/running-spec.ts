@@ -6,7 +6,7 @@ import type { Engine } from '../../../../protocols/move/messages.ts'
 import type { VmSpec } from '../../../vm/spec/spec.ts'
 import { asRunning, changedKeys } from '../../../vm/spec/changed-spec.ts'
 import { specOf, writeSpec } from '../../../vm/spec/stored-spec.ts'
-import { type BridgeMap, withBridges } from './bridge-map.ts'
+import { type BridgeMap, withBridges } from '../../../vm/spec/bridge-map.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
 
 /**

@@ -19,6 +19,7 @@ const attached = new Map<string, Namespace>()
 const routers = routersOnDemand({
   peer: self,
   seed: Buffer.from(self),
+  keysFolder: '/run/laptop-keys',
   underlay: {
     async attach(network, router) {
       attached.set(network, router)

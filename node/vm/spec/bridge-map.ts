@@ -1,5 +1,5 @@
 /** Implements `--map-bridge br1=lan`, which rewrites a VM's spec for a destination whose bridges have other names. */
-import { specOf, writeSpec } from '../../../vm/spec/stored-spec.ts'
+import { specOf, writeSpec } from './stored-spec.ts'
 
 /** Maps bridge names at the source, or single NICs (`nicKey`), to bridge names at the destination. */
 export type BridgeMap = Readonly<Record<string, string>>

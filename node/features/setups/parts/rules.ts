@@ -1,0 +1,73 @@
+/** The site's rule of protection and its policy in a set-up. */
+import { z } from 'zod'
+import { listed } from '../../../base/text.ts'
+import { writtenPolicy } from '../../../placement/policy/schema.ts'
+import { whyNoReplicas } from '../../../state/replica-targets.ts'
+import { askHere } from '../../../toolkit/ask.ts'
+import { findPeer } from '../../../toolkit/lookup.ts'
+import { siteRule } from '../../../vm/protection/site-rule.ts'
+import { revivedRule } from '../../../vm/spec/revived-spec.ts'
+import type { OwnProtection } from '../../../vm/spec/spec-protection.ts'
+import type { Context } from '../context.ts'
+import { kept, part, type Restoring, toRestore } from '../part.ts'
+
+export const PROTECTION = part({
+  phase: 'before',
+  shape: z.string().nullable(),
+  capture: ({ agreement }) => agreement.site.state.protect ?? null,
+  steps(context, saved, restoring) {
+    const { agreement, config } = context
+    const { siteName } = config.identity
+    if (saved === null) return []
+    if (agreement.site.state.protect !== undefined) return [kept('rule', siteName)]
+    const { dropped, protect } = revivedRule(writtenHere(context, siteRule(saved), restoring), {
+      hasPeer: (name) => findPeer(context, name).ok,
+      hasHolder: (name) =>
+        whyNoReplicas(agreement.mesh.state, config.identity, { replicas: [name] }) === undefined,
+    })
+    const note = dropped.length > 0 ? `without ${listed(dropped)}` : ''
+    return [
+      toRestore('rule', siteName, note, function* () {
+        yield* askHere(context, 'site.protect', { changes: protect })
+      }),
+    ]
+  },
+})
+
+/**
+ * Makes this peer the writer of the backups that went to the repository which is being restored, unless their writer is
+ * still there. The repository may be mounted at another path here.
+ */
+export function writtenHere(
+  context: Context,
+  rule: OwnProtection,
+  { path, setup }: Restoring,
+): OwnProtection {
+  const { peer, peerName, siteName } = context.config.identity
+  const backups = rule.backups?.map((each) => {
+    const writer = findPeer(context, each.via)
+    const isTaken = each.to === setup.place && (!writer.ok || writer.value.id === peer)
+    return isTaken ? { ...each, to: path, via: `${siteName}/${peerName}` } : each
+  })
+  const without = rule.without?.map((each) => (each === setup.place ? [each, path] : each)).flat()
+  return { ...rule, ...(backups && { backups }), ...(without && { without: [...new Set(without)] }) }
+}
+
+export const POLICY = part({
+  phase: 'after',
+  shape: z.string().nullable(),
+  capture: ({ agreement }) => agreement.site.state.policies?.at(-1)?.text ?? null,
+  steps(context, saved) {
+    const { siteName } = context.config.identity
+    if (saved === null) return []
+    if (context.agreement.site.state.policies !== undefined) return [kept('policy', siteName)]
+    return [
+      toRestore('policy', siteName, '', function* () {
+        yield* askHere(context, 'policy.apply', {
+          policy: writtenPolicy.parse(JSON.parse(saved)),
+          dryRun: false,
+        })
+      }),
+    ]
+  },
+})

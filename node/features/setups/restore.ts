@@ -1,0 +1,172 @@
+/**
+ * Handles the steps of `site restore`, which brings a saved set-up and its VMs to this peer's site. The command drives
+ * them, because it alone has the owner's key.
+ *
+ *   plan ─▶ the parts before the VMs ─▶ each VM, barred ─▶ its secrets, sealed anew ─▶ the VMs start, and the other parts
+ *
+ * Invariants: each step does only what the mesh lacks, so the command can be repeated. No VM starts before its network
+ * has its rules.
+ */
+import { describeFailure } from '../../../protocols/errors.ts'
+import { PROTECTED_SITES } from '../../../protocols/features.ts'
+import { refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { RestoreStep } from '../../rpc/operations/setups.ts'
+import { askHere } from '../../toolkit/ask.ts'
+import { catchUp, changeSite, proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
+import { isRestoreBar, UNFINISHED } from '../../vm/restore-bars.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
+import { repositoryAt } from '../backups/repository.ts'
+import { reclaimed } from '../networks/former-addresses.ts'
+import type { Context, Handlers } from './context.ts'
+import { byHand, lost, type Part, type Restoring, type Step, toRestore } from './part.ts'
+import { PARTS } from './parts.ts'
+import { hostRecord, vmRecord } from './records.ts'
+import { savedSetup } from './saved-setup.ts'
+import { type SavedVm, savedVms, shouldRun, specHere, stepOf } from './vms.ts'
+
+export const SITE_RESTORE = {
+  *'setup.plan'(context, { params }) {
+    const restoring = yield* begin(context, params)
+    const { isNewMesh, setup } = restoring
+    const { deleted, vms } = yield* savedVms(context, restoring)
+    const steps = [
+      ...stepsOfParts(context, restoring, 'before'),
+      ...vms.map((vm) => unbarring(context, vm) ?? stepOf(vm, restoring)),
+      ...stepsOfParts(context, restoring, 'after'),
+      ...deleted,
+    ]
+    return {
+      site: setup.site,
+      siteId: setup.siteId,
+      at: new Date(setup.atMs).toISOString(),
+      otherSites: isNewMesh ? setup.otherSites : [],
+      hosts: setup.hosts,
+      steps: steps.map(({ run: _, ...step }) => step),
+      vms: vms.flatMap((vm) => {
+        const live = specHereOf(context, vm)
+        const isMissing = vm.live === undefined && vm.backup !== undefined
+        if (!isMissing && !isRestoreBar(live?.barred)) return []
+        return { id: vm.id, name: vm.name, isMissing, hasSecrets: vm.record?.secrets !== undefined }
+      }),
+    }
+  },
+
+  *'setup.sealed'(context, { params }) {
+    const setup = yield* savedSetup(context, params)
+    const { subject } = params
+    if (subject.startsWith('host-')) return { sealed: (yield* setup.read(subject, hostRecord))?.sealed }
+    return { sealed: (yield* setup.read(subject, vmRecord))?.secrets }
+  },
+
+  *'setup.restore'(context, { params }) {
+    const { failed, phase } = params
+    const restoring = yield* begin(context, params)
+    if (phase === 'before') yield* proposeSite(context, { kind: 'site-restore', restore: 'unfinished' })
+    const { vms } = phase === 'after' ? yield* savedVms(context, restoring) : { vms: [] }
+    const steps = [
+      ...vms.flatMap((vm) => (failed.includes(vm.id) ? [] : (unbarring(context, vm) ?? []))),
+      ...stepsOfParts(context, restoring, phase),
+    ]
+    const results: RestoreStep[] = []
+    for (const { run, ...step } of steps) {
+      if (run === undefined) continue
+      const outcome = yield* attempt(run())
+      if (outcome.ok) results.push({ ...step, action: 'restored', note: outcome.value ?? step.note })
+      else results.push({ ...step, action: 'failed', note: describeFailure(outcome.failure) })
+    }
+    if (params.isComplete && results.every(({ action }) => action === 'restored')) {
+      yield* proposeSite(context, { kind: 'site-restore', restore: 'unconfirmed' })
+      context.ports.events.record('site-restored', {
+        site: context.config.identity.siteName,
+        place: params.path,
+      })
+    }
+    return results
+  },
+
+  *'setup.restore-vm'(context, { params }) {
+    const { force, path } = params
+    const restoring = yield* begin(context, params)
+    const [vm] = (yield* savedVms(context, restoring, params.vm)).vms
+    const backup = vm?.backup
+    if (vm === undefined || backup === undefined)
+      refuse({ code: 'NOT_FOUND', what: 'backup of a VM', name: params.vm })
+    const former = { site: restoring.setup.siteId, vm: vm.id }
+    const setup = {
+      spec: specHere(context, { ...vm, backup }, restoring, params),
+      addresses: (vm.record?.addresses ?? []).flatMap((held) => reclaimed(context, held, former) ?? []),
+    }
+    const chosen = {
+      path,
+      name: backup.point.vm,
+      point: backup.point.id,
+      to: context.config.identity.siteName,
+    }
+    return yield* askHere(context, 'backup.restore', { ...chosen, setup, force, ifGone: true, start: false })
+  },
+
+  *'site.confirm'(context, { params: { dryRun } }) {
+    const { siteName: site } = context.config.identity
+    yield* catchUp(context, 'site')
+    const { restore } = context.agreement.site.state
+    if (restore !== undefined) yield* changeSite(context, { kind: 'site-restore' }, dryRun)
+    return { site, wasRestored: restore !== undefined }
+  },
+} satisfies Handlers
+
+function* begin(
+  context: Context,
+  params: Params<'setup.plan'> & Pick<Params<'setup.restore'>, 'laptopKeys'>,
+): Routine<Restoring> {
+  const { mesh, site } = context.agreement
+  yield* tryToCatchUp(context, 'mesh', 'site')
+  refuseIf(site.lacks(PROTECTED_SITES) ?? mesh.lacks(PROTECTED_SITES))
+  const setup = yield* savedSetup(context, params)
+  const { backups } = yield* repositoryAt(context, params.path).list()
+  return {
+    backups: backups.filter(({ point }) => point.atMs <= (params.atMs ?? Infinity)),
+    path: params.path,
+    laptopKeys: params.laptopKeys,
+    setup,
+    isNewMesh: setup.mesh !== mesh.state.mesh,
+  }
+}
+
+function stepsOfParts(context: Context, restoring: Restoring, phase: Part['phase']): Step[] {
+  const { parts } = restoring.setup
+  const unread = (name: string): Step => lost('part', name, 'it needs a later release')
+  const known = Object.entries(PARTS).flatMap(([name, part]) => {
+    if (part.phase !== phase || !Object.hasOwn(parts, name)) return []
+    const saved = part.shape.safeParse(parts[name])
+    return saved.success ? part.steps(context, saved.data, restoring) : unread(name)
+  })
+  const unknown = phase === 'after' ? Object.keys(parts).filter((name) => !Object.hasOwn(PARTS, name)) : []
+  return [...known, ...unknown.map(unread)]
+}
+
+function specHereOf({ agreement }: Context, { live }: SavedVm) {
+  const record = agreement.site.state.vms[live?.id ?? '']
+  return record && specOf(record)
+}
+
+/** Returns the last step of a VM that a restore has created, and that is still barred from starting. */
+function unbarring(context: Context, vm: SavedVm): Step | undefined {
+  const { barred } = specHereOf(context, vm) ?? {}
+  if (vm.live === undefined || !isRestoreBar(barred)) return undefined
+  const { id: name } = vm.live
+  if (barred !== UNFINISHED)
+    return byHand('vm', vm.name, `${barred}; to release it: godwit vm set ${vm.name} --no-barred`)
+  return toRestore('vm', vm.name, '', function* () {
+    yield* askHere(context, 'vm.set', { name, changes: { barred: null }, dryRun: false })
+    if (!shouldRun(vm)) return undefined
+    const awaited = Object.values(context.agreement.site.state.vms).find(
+      (each) => vm.dependsOn.includes(each.name) && each.wanted !== 'running' && !specOf(each).barred,
+    )
+    // `vm.start` would wait in vain for a VM whose dependency is off.
+    if (awaited === undefined) yield* askHere(context, 'vm.start', { name, force: false })
+    else yield* proposeSite(context, { kind: 'vm-want', vm: name, wanted: 'running', kill: false })
+    return awaited && `it starts when ${awaited.name} runs`
+  })
+}

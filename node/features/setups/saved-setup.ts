@@ -1,0 +1,81 @@
+/** Chooses a site's set-up in a repository, and reads its records as they were at one time. */
+import { z } from 'zod'
+import { refuse } from '../../../protocols/outcome.ts'
+import type { SetupVersion } from '../../../storage/backup/backups.ts'
+import type { Routine } from '../../base/routine.ts'
+import { listed } from '../../base/text.ts'
+import type { Params } from '../../rpc/operations.ts'
+import { repositoryAt } from '../backups/repository.ts'
+import type { Context } from './context.ts'
+import { siteRecord } from './records.ts'
+
+/** A record with what its writer has added: the mesh's id, the site's name, and the writer's path of the repository. */
+const stored = z.object({ mesh: z.string(), site: z.string(), place: z.string(), record: z.unknown() })
+export type Stored = z.infer<typeof stored>
+
+export type SavedSetup = z.infer<typeof siteRecord> &
+  Omit<Stored, 'record'> & {
+    /** The id that the site had. */
+    readonly siteId: string
+    /** The time of the newest record. */
+    readonly atMs: number
+    read<T>(subject: string, shape: z.ZodType<T>): Routine<T | undefined>
+  }
+
+/**
+ * Returns the newest set-up of the named site, or else of the site with this site's name, or else of the only site. A
+ * site that was restored before has had several ids.
+ */
+export function* savedSetup(
+  context: Context,
+  { atMs = Infinity, path, site, siteId }: Pick<Params<'setup.plan'>, 'atMs' | 'path' | 'site' | 'siteId'>,
+): Routine<SavedSetup> {
+  const repository = repositoryAt(context, path)
+  const all = yield* repository.setups(siteId)
+  const versions = all.filter((each) => each.atMs <= atMs)
+  const newest = new Map(versions.map((each) => [`${each.site} ${each.subject}`, each]))
+  function* read<T>(version: SetupVersion, shape: z.ZodType<T>) {
+    const parsed = stored.extend({ record: shape }).safeParse(yield* repository.readSetup(version))
+    const why = `a record of its set-up, ${version.subject}, cannot be read; --at chooses an earlier one`
+    return parsed.success
+      ? (parsed.data as Stored & { record: T })
+      : refuse({ code: 'BACKUP_DAMAGED', place: path, why })
+  }
+  const sites = []
+  for (const version of [...newest.values()].filter(({ subject }) => subject === 'site'))
+    sites.push({ version, ...(yield* read(version, z.unknown())) })
+  const names = [...new Set(sites.map((each) => each.site))].sort()
+  const wanted = site ?? (names.length === 1 ? names[0] : context.config.identity.siteName)
+  const chosen = sites
+    .filter((each) => each.site === wanted)
+    .sort((a, b) => a.version.atMs - b.version.atMs)
+    .at(-1)
+  if (chosen === undefined) refuseChoice(path, wanted ?? '', names, all.length > 0)
+  const { record, ...head } = yield* read(chosen.version, siteRecord)
+  const id = chosen.version.site
+  return {
+    ...head,
+    ...record,
+    siteId: id,
+    atMs: versions.reduce((max, each) => (each.site === id ? Math.max(max, each.atMs) : max), 0),
+    *read(subject, shape) {
+      const version = newest.get(`${id} ${subject}`)
+      return version && (yield* read(version, shape)).record
+    },
+  }
+}
+
+function refuseChoice(path: string, wanted: string, names: readonly string[], hasLater: boolean): never {
+  if (names.length > 0) {
+    const why = `${path} has no set-up of a site ${wanted}, but of ${listed(names)}`
+    refuse({ code: 'USAGE', why, next: `the same command with --from-site ${names[0]}` })
+  }
+  if (hasLater)
+    refuse({ code: 'USAGE', why: `${path} has no set-up of that time`, next: 'a later time in --at' })
+  const why = `${path} has no set-up, because its backups are of an earlier release`
+  refuse({
+    code: 'USAGE',
+    why,
+    next: `godwit backup restore ${path} --all, after creating the networks of its VMs`,
+  })
+}

@@ -1,0 +1,29 @@
+/** The commands for the owner's key of a site, and for the state of its restore (../site-setup.ts). */
+import { PROTECTED_SITES } from '../../../protocols/features.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import { boolean, optional } from '../../../protocols/shape.ts'
+import { OPERATOR } from '../access/proposers.ts'
+import { siteRow } from '../commands.ts'
+import { owner, restoreState } from '../site-setup.ts'
+
+const OF_OPERATOR = { level: PROTECTED_SITES, by: OPERATOR, uncommitted: 'applied' } as const
+
+export const SETUP_COMMANDS = {
+  /** With `isFirst`, the command leaves a key that another command has named meanwhile. */
+  'site-owner': siteRow({ owner, isFirst: optional(boolean) })({
+    ...OF_OPERATOR,
+    apply(state, command) {
+      if (command.isFirst !== true || state.owner === undefined) state.owner = command.owner
+      return ok(undefined)
+    },
+  }),
+
+  'site-restore': siteRow({ restore: optional(restoreState) })({
+    ...OF_OPERATOR,
+    apply(state, { restore }) {
+      if (restore === undefined) delete state.restore
+      else state.restore = restore
+      return ok(undefined)
+    },
+  }),
+}
