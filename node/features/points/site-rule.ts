@@ -13,7 +13,7 @@ import { whyCopiesStay } from '../vms/automatic-failover.ts'
 import { siteRule } from '../../vm/protection/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
 import { PLAIN_ISSUES } from '../../base/config/plain-issues.ts'
-import { withImpliedKeys } from '../../vm/protection/rule-changes.ts'
+import { besideStandby, withImpliedKeys } from '../../vm/protection/rule-changes.ts'
 
 /** The timeout for another site, which covers a dial over a slow link and a commit there. */
 const CHANGE_MS = 15_000
@@ -29,10 +29,12 @@ export const SITE_RULE = {
 
 function* changeRule(context: Context, params: Params<'site.protect'>): Routine<Answer<'site.protect'>> {
   const { agreement, config } = context
-  const { changes, dryRun, isExact } = params
+  const { dryRun, isExact, keepsStandby } = params
   yield* tryToCatchUp(context, 'site')
   const before = agreement.site.state.protect
   const isNear = nearTo(agreement.mesh.state, config.identity.site)
+  const changes =
+    params.changes && keepsStandby ? besideStandby(siteRule(before), params.changes) : params.changes
   const patch = changes && (isExact ? changes : withImpliedKeys(siteRule(before), changes, isNear))
   const changed = merge(merge(siteRule(before), patch) ?? {}, backupPatch(siteRule(before), params))
   const parsed = protection.safeParse(changed, PLAIN_ISSUES)

@@ -11,7 +11,7 @@ import { diskState } from '../../../protocols/disk-state.ts'
 import { epoch } from '../../../protocols/epoch.ts'
 import { origin, point, SNAPSHOT_NAME } from '../../../protocols/points.ts'
 import type { Shape } from '../../../protocols/shape.ts'
-import { protection } from '../../vm/spec/spec-protection.ts'
+import { keepsStandby, protection } from '../../vm/spec/spec-protection.ts'
 import { issuedAddresses } from '../../../protocols/networks.ts'
 import { changesVm, flag, named, type Rows, startsJob, typedName, VM_ID, ruleDryRun } from './row.ts'
 
@@ -133,6 +133,7 @@ export const POINTS = {
         .record(z.string().max(64), z.unknown())
         .nullable()
         .describe('merge patch; null removes the rule'),
+      keepsStandby,
       isExact: z.boolean().optional().describe('`changes` sets only its own keys, and carries no rpo over'),
       addBackup: z
         .strictObject({

@@ -61,12 +61,13 @@ function resetRule(
 }
 
 function editedRule(shown: Shown, change: RuleChange, around: Surroundings): OwnProtection {
-  const { changes = {}, removeBackup } = change
+  const { keepsStandby, removeBackup } = change
   const { isNear, mayInherit, site } = around
   const { protect: inForce = {}, spec } = shown
   const own = spec.protect ?? (mayInherit ? { inherit: true } : inForce)
   const { inherit: inherited, without: left = [], ...stated }: OwnProtection = own
   const before = inherited === true ? inForce : stated
+  const changes = keepsStandby ? besideStandby(before, change.changes ?? {}) : (change.changes ?? {})
   const after = patched(before, withImpliedKeys(before, changes, isNear))
   const touched = touchedKinds(changes, before, stated, isNear)
   // A rule that is refused goes on whole, so that the checks of a spec name its mistake.
@@ -168,6 +169,13 @@ export function withImpliedKeys(before: Protection, patch: Patch, isNear = NONE_
   // `--rpo 0 --replica HOST` names only the standby.
   const far = rpo === '0' && typed.every(isNear) ? had.replicas.targets.filter((each) => !isNear(each)) : []
   return { ...completed, replicas: [...typed, ...far] }
+}
+
+/** Turns a duration in a patch's `rpo` into the key that leaves the rule's standby alone, if the rule has one. */
+export function besideStandby(before: Protection, patch: Patch): Patch {
+  const { rpo, ...others } = patch
+  const isLimit = typeof rpo === 'string' && storedRpo(rpo) !== '0'
+  return isLimit && isSynchronous(before) ? { remoteRpo: rpo, ...others } : patch
 }
 
 /** Applies a merge patch to a rule. The values are checked later, as a part of the changed spec. */

@@ -147,7 +147,13 @@ export type OwnProtection = z.infer<typeof ownProtection>
 const word = z.string()
 
 /** A change of a VM's protection rule (rule-changes.ts). Its values are checked as a part of the changed spec. */
+export const keepsStandby = z
+  .literal(true)
+  .optional()
+  .describe("a duration in `changes.rpo` is the replicas' age limit, and does not end a standby")
+
 export const ruleChange = z.strictObject({
+  keepsStandby,
   changes: z
     .record(word.max(64), z.unknown())
     .optional()

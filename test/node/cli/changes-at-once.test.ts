@@ -48,6 +48,23 @@ test('changes of a list or a rule all count', (t) =>
       )
   }))
 
+test('an age limit for replicas does not end a standby that another command has just added', (t) =>
+  simulated(async (stage) => {
+    const type = (peer: string, line: string) => stage.type({ peer }, line.split(' '))
+    await type('harbour-1', 'vm create till --image guest --no-start')
+    for (const [command, flags] of [
+      ['vm protect till', ' --detach --yes'],
+      ['site protect', ' --yes'],
+    ]) {
+      await Promise.all([
+        type('harbour-1', `${command} --rpo 0${flags}`),
+        type('harbour-2', `${command} --replica hill --rpo 45s${flags}`),
+      ])
+      const { item } = JSON.parse((await type('harbour-1', `${command} --json`)).out) as { item: object }
+      t.like(item, { rpo: '0', remoteRpo: '45s', replicas: ['hill'] }, command)
+    }
+  }))
+
 test('minutes after a longer duration are refused, unless the rule is stored already', (t) => {
   const rule = { backups: [{ keep: '7d,4w,12m' }] }
   t.regex(whyMisread(rule) ?? '', /12mo/)

@@ -12,7 +12,7 @@ import type { Protection } from '../../../vm/spec/spec-protection.ts'
 import { below, type Command, type OptionRow } from '../../command.ts'
 import { FAILOVER_FLAG, untilCopied } from '../../waits/copy.ts'
 import { untilSiteFailoverApplies } from '../../waits/site-failover.ts'
-import { usage } from '../../failures.ts'
+import { unlessOlder, usage } from '../../failures.ts'
 import type { Session } from '../../session.ts'
 import { VMS } from '../arguments.ts'
 import { openRepository } from '../backup-access.ts'
@@ -157,6 +157,24 @@ function replicasOf(session: Session, before: Protection): Record<string, unknow
   return { ...replicas, remoteRpo: remoteRpo ?? limit }
 }
 
+/**
+ * Sends a change that was prepared from an earlier look at the rule. Another command may have added a standby since, so
+ * the peer decides what the typed replicas and their age limit mean. A peer of release 0.3.0 gets the prepared request.
+ */
+async function sendChange<M extends 'site.protect' | 'vm.protect'>(
+  session: Session,
+  method: M,
+  prepared: object,
+  typed: Record<string, unknown>,
+) {
+  const leavesStandby = session.values['standby'] !== false && !['0', null].includes(typed['rpo'] as never)
+  const isAtRisk = leavesStandby && (typed['rpo'] ?? typed['replicas']) !== undefined
+  const asked = isAtRisk
+    ? await unlessOlder(session.ask(method, { ...prepared, changes: typed, keepsStandby: true }))
+    : undefined
+  return asked ?? session.ask(method, prepared)
+}
+
 async function protectSite(session: Session): Promise<number> {
   checkKeep(session)
   const site = session.text('site')
@@ -168,7 +186,9 @@ async function protectSite(session: Session): Promise<number> {
   if (!(await confirmedSiteRule(session, before, request))) return 1
   const { addBackup } = request
   if (addBackup !== undefined) addBackup.via = (await openRepository(session, addBackup.to, true)).via
-  const after = await session.print('protection', 'site.protect', request)
+  const answered = await sendChange(session, 'site.protect', request, typed)
+  await session.show('protection', answered)
+  const after = answered.value
   if (isSynchronous(after) && !isSynchronous(before))
     session.note('the hosts make the copies now; godwit vm list says when each is in sync')
   noteCopy(session, 'the VMs that inherit it', before, after)
@@ -214,7 +234,7 @@ async function protectVm(session: Session): Promise<number> {
   const isChanged = Object.keys(changes).length > 0 || (reset ?? failover ?? inherit) !== undefined
   const change = { changes, reset, failover, inherit } as const
   if (isChanged && !(await confirmedRule(session, name, before, change))) return 1
-  if (isChanged) await session.get('vm.protect', { name, ...change })
+  if (isChanged) await sendChange(session, 'vm.protect', { name, ...change }, changes)
   // The VM is read again by id, because it may be renamed or moved to another site right after the change.
   const after = isChanged ? await session.get('vm.show', { name: before.vm.id }) : before
   const { protect: rule = {}, spec, vm } = after
