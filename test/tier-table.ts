@@ -23,7 +23,7 @@ const TABLE: Table = {
     'e2e/move',
     // These start nothing, unlike the other files of their folders.
     'node/api/peer-requests',
-    'node/drivers/qemu/{after-pause,cloud-init,command-line,guest-log,guest-server,run-state}',
+    'node/drivers/qemu/{after-pause,cloud-init,command-line,guest-log,guest-server,guest-tree,run-state}',
     'protocols/libp2p/{dial-targets,kept-peers,lookup-turns,packet-loss,pulses,rules}',
   ],
   integration: [

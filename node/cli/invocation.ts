@@ -1,4 +1,5 @@
 /** What a command is called with: its arguments, its options, and the terminal. */
+import type { Readable } from 'node:stream'
 import type { Outcome } from '../../protocols/outcome.ts'
 import type { ControlClient } from '../endpoints/control/client.ts'
 import type { Terminal } from './guest/terminal.ts'
@@ -33,6 +34,8 @@ export type Io = {
   readonly namesNoFiles?: true
   /** Replaces this process's streams for binary output. */
   readonly bytes?: (stream: 'out' | 'err', bytes: Uint8Array) => void
+  /** Takes a file in place of standard output, for the browser of the web console. Resolves once all of it is read. */
+  readonly download?: (name: string, content: Readable) => Promise<void>
   /** Connects to a simulated peer instead of the control socket. */
   readonly connect?: () => Outcome<ControlClient>
   /** Replaces the source of random 32-byte keys, so that a simulation is deterministic. */

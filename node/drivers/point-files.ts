@@ -1,12 +1,15 @@
 /** The part of a driver (driver.ts) that reads files from the disks of a recovery point. */
 import type { DiskState } from '../../protocols/disk-state.ts'
 import type { Done } from '../../protocols/outcome.ts'
+import type { VmSpec } from '../vm/spec/spec.ts'
 
 export type FilesOrder = {
   /** The VM's name, for messages. */
   readonly name: string
   /** The images of the recovery point's disks. All must be on this peer, and stay there during the read. */
   readonly disks: DiskState
+  /** The spec that belongs to these disks. */
+  readonly spec: VmSpec
   /** `get` gives the content of a file, `tar` an archive of a folder, and `ls` a line of JSON for each FileEntry. */
   readonly action: 'ls' | 'get' | 'tar'
   readonly path: string
@@ -15,6 +18,8 @@ export type FilesOrder = {
    * read.
    */
   readonly filesystem?: string | undefined
+  /** The sidecar whose tree is read, instead of the main container's. */
+  readonly sidecar?: string | undefined
 }
 
 export type FileEntry = {
@@ -33,7 +38,8 @@ export type FileEntry = {
 export type Reading = { resume(): void; cancel(): void }
 
 /**
- * Streams a file or a directory listing to `take`.
+ * Streams a file or a directory listing to `take`. The failure FILES_PARTIAL follows an answer that was sent to its end,
+ * and names what that answer lacks.
  * @param take Returns false to pause the stream until `resume`.
  */
 export type ReadFiles = (order: FilesOrder, take: (bytes: Uint8Array) => boolean, done: Done<void>) => Reading

@@ -56,6 +56,12 @@ export const BACKUP_ERRORS = {
     say: (f) => `${f.vm} has no ${f.path} in this recovery point`,
     next: (f) => `godwit vm points ${f.vm}`,
   }),
+  FILES_PARTIAL: row<{ vm: string; why: string }>({
+    retry: false,
+    exit: 7,
+    say: (f) => `the answer is partial, because in ${f.vm} ${f.why}`,
+    next: (f) => `restore ${f.vm} as a new VM, which mounts its file systems by itself`,
+  }),
   FILES_UNREADABLE: row<{ why: string }>({
     retry: false,
     exit: 1,

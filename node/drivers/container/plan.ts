@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto'
 import { basename } from 'node:path'
-import { type Member, type Mount, mountsOf } from '../../vm/containers/container-members.ts'
+import { type Member, type Mount, mountsOf, textFileOf } from '../../vm/containers/container-members.ts'
 import { type ContainerProcess, expanded } from '../../vm/containers/container-process.ts'
 import { slotted } from '../../vm/disk-slots.ts'
 import { CHANGES_SLOT, isImageOf, renamesFolders } from '../../vm/runtimes.ts'
@@ -183,7 +183,7 @@ function mountSteps(
     ]
   if (text !== undefined) {
     const content = mount.expand === true ? expanded(text, command.env) : text
-    const name = hash('sha256', `${sidecar} ${path}`).slice(0, 32)
+    const name = textFileOf(sidecar, path)
     const mode = mount.executable === true ? 0o755 : 0o644
     return [['text', source, isReadOnly, name, hash('sha256', `${mode} ${content}`), content, mode, uid, gid]]
   }

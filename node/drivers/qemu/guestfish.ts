@@ -17,6 +17,8 @@ const GUESTFISH = { tool: 'guestfish', package: 'guestfish' } as const
 const COMMAND_MS = 600_000
 /** The largest output of one command, which is enough to list a directory with a million files. */
 const ANSWER_BYTES_MAX = 64 * 1024 ** 2
+/** guestfish would read the rest of a longer line as another command. */
+const LINE_LENGTH_MAX = 8_190
 
 export const hasGuestfish = (): boolean => programsOf(GUESTFISH.tool).length > 0
 
@@ -53,7 +55,7 @@ export class Guestfish {
   /** Runs a command and returns its output. */
   bytes(command: string): Promise<Buffer> {
     const read = async (): Promise<Buffer> => {
-      this.#process.child.stdin.write(`${command}\necho ${this.#end}\n`)
+      this.#process.child.stdin.write(`${checked(command)}\necho ${this.#end}\n`)
       const parts = [] as Buffer[]
       const end = `${this.#end}\n`
       for (let bytes = 0, tail = ''; tail !== end;) {
@@ -71,8 +73,9 @@ export class Guestfish {
     await this.bytes(commands.join('\n'))
   }
 
+  /** The lines have one character for each byte, because a guest's names need not be UTF-8. */
   async lines(command: string): Promise<string[]> {
-    return (await this.bytes(command)).toString().split('\n').slice(0, -1)
+    return (await this.bytes(command)).toString('latin1').split('\n').slice(0, -1)
   }
 
   async holds(command: string): Promise<boolean> {
@@ -89,7 +92,7 @@ export class Guestfish {
 
   /** Runs a final command and streams its output, as fast as `write` accepts it. No other command may follow. */
   async last(command: string, write: (bytes: Uint8Array) => Promise<void>): Promise<void> {
-    this.#process.child.stdin.end(`${command}\n`)
+    this.#process.child.stdin.end(`${checked(command)}\n`)
     const next = (): Promise<Buffer | undefined> => within('libguestfs', COMMAND_MS, () => this.#next())
     for (let part = await next(); part !== undefined; part = await next()) await write(part)
     if ((await this.#exited) !== 0) await this.#fail()
@@ -112,6 +115,11 @@ export class Guestfish {
     const errors = (await this.#process.stderr).split('\n').filter((line) => line.includes('error:'))
     throw failure(errors.at(-1)?.replace('libguestfs: error: ', '').slice(0, 300) ?? 'it has ended')
   }
+}
+
+function checked(commands: string): string {
+  if (commands.split('\n').some((line) => line.length > LINE_LENGTH_MAX)) throw failure('a path is too long')
+  return commands
 }
 
 const failure = (why: string): GodwitError => new GodwitError({ code: 'FILES_UNREADABLE', why })

@@ -8,13 +8,17 @@ import { once } from 'node:events'
 import { mkdtempDisposable } from 'node:fs/promises'
 import { createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, posix } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { answerReads } from '../../../storage/files/bases/base-connection.ts'
 import type { Stores } from '../../../storage/files/import/ingest.ts'
 import { type ImageContent, openContent } from '../../../storage/files/export/image-content.ts'
 import type { FileEntry, FilesOrder, ReadFiles } from '../point-files.ts'
-import { mountHolding, mountsOf } from './agent/guest-mounts.ts'
+import { membersOf, mountsOf } from '../../vm/containers/container-members.ts'
+import { word } from './guest-tree/appliance.ts'
+import { describeLocked } from './guest-tree/filesystems.ts'
+import { type OpenTree, openTree, refused, shown } from './guest-tree/open-tree.ts'
+import { bytesOf, type Found, isHidden, isWithin, type Region, textOf } from './guest-tree/tree.ts'
 import { Guestfish, quoted } from './guestfish.ts'
 import { answer } from '../common/waits.ts'
 
@@ -26,16 +30,6 @@ const AT_ONCE_MAX = 2
 const MEMORY_MIB = 768
 /** The number of directory entries whose details are requested at once. */
 const BATCH = 64
-/** The file types, by the upper four bits of `st_mode`. */
-const TYPES: Readonly<Record<number, string>> = {
-  1: 'pipe',
-  2: 'device',
-  4: 'directory',
-  6: 'device',
-  8: 'file',
-  10: 'link',
-  12: 'socket',
-}
 
 type Write = (bytes: Uint8Array) => Promise<void>
 
@@ -96,8 +90,7 @@ async function read(
       await fish.run(`add "" format:raw protocol:nbd ${quoted(`server:unix:${path}`)} readonly:true`)
     }
     await fish.run('run')
-    await mount(fish, order)
-    await { ls: list, get, tar }[order.action](fish, order, write)
+    await answerOrder(fish, order, write)
   } catch (error) {
     throw stopping.signal.aborted ? stopping.signal.reason : error
   } finally {
@@ -112,133 +105,106 @@ const serve = (content: ImageContent, path: string, stopping: AbortController): 
     answerReads(socket, { ...content, path, failed: (error) => stopping.abort(error) }),
   )
 
-/**
- * Mounts the file system that the user has named. By default it mounts the file systems of the detected operating
- * system at their usual places, or else the only file system.
- */
-async function mount(fish: Guestfish, order: FilesOrder): Promise<void> {
-  const { filesystem, name } = order
-  const [root, ...others] = filesystem === undefined ? await fish.lines('inspect-os') : []
-  if (root !== undefined && others.length === 0) return mountSystem(fish, root, order)
-  const found = await listFilesystems(fish)
-  const [device] =
-    (filesystem === undefined && found.length === 1
-      ? found[0]
-      : found.find(([each]) => each === filesystem)) ?? []
-  if (device !== undefined) return fish.run(`mount-ro ${quoted(device)} /`)
-  throw refused(
-    found.length === 0
-      ? `the disks of ${name} have no file system that libguestfs can read`
-      : `name a file system of ${name} with --filesystem: ${choices(found)}`,
-  )
+type Request = OpenTree & {
+  readonly fish: Guestfish
+  readonly order: FilesOrder
+  readonly found: Found
+  readonly write: Write
 }
 
-/**
- * Mounts the file systems of an operating system. A failed mount matters only for a path below its mount point, because
- * the guest's fstab may name disks that the VM did not have at that time.
- */
-async function mountSystem(fish: Guestfish, root: string, { name, path }: FilesOrder): Promise<void> {
-  const inspected = await fish.pairs(`inspect-get-mountpoints ${quoted(root)}`)
-  await fish.run(`mount-ro ${quoted(root)} /`)
-  const hasFstab = await fish.holds('-is-file /etc/fstab followsymlinks:true')
-  const fstab = hasFstab ? String(await fish.bytes('-cat /etc/fstab')) : ''
-  const mounts = mountsOf(fstab, inspected, await fish.lines('list-devices'))
-  const mounted = new Set<string>()
-  for (const { at, device } of mounts)
-    if (device !== undefined && (await tryMount(fish, device, at))) mounted.add(at)
-  const at = mountHolding(mounts, path)?.at
-  // A guest that ran without the disk has written its files below the mount point, and those files can be read.
-  if (at === undefined || mounted.has(at) || (await hasContent(fish, path))) return
-  await fish.run('umount-all')
-  throw refused(
-    `the fstab of ${name} has a file system at ${at} that could not be mounted, so ${path} cannot be read. If it is on ` +
-      `a disk, leave ${at} out of the path and name it with --filesystem: ${choices(await listFilesystems(fish))}`,
-  )
+/** @throws GodwitError FILES_PARTIAL after the last byte of an answer that may lack something. */
+async function answerOrder(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {
+  const { action, name, path } = order
+  const open = await openTree(fish, order)
+  const found = await open.tree.find(bytesOf(path))
+  const request = { ...open, fish, order, found, write }
+  const below = open.tree
+    .regionsBelow(found.path)
+    .filter(({ at, state }) => state !== 'memory' && (action === 'tar' || posix.dirname(at) === found.path))
+  // A volume that fstab does not name is taken to hide no file of the system.
+  const unplaced = open.isSystem && found.type === 'file' ? [] : open.unplaced
+  const doubts = [
+    ...[found.region, ...below].filter(({ why }) => why !== undefined).map(describe),
+    ...unplaced.map((each) => `${describeLocked(each)} cannot be read`),
+  ]
+  const why = shown(doubts.join('; '))
+  if (found.type === undefined && why !== '') {
+    const hint =
+      found.region.state === 'memory'
+        ? ''
+        : `. To read a file system as it is, name it with --filesystem: ${open.choices}`
+    throw refused(`${path.slice(0, 200)} of ${name} cannot be read: ${why}${hint}`)
+  }
+  if (found.type === undefined) throw await whyMissing(request)
+  await { ls: list, get, tar }[action](request)
+  if (why !== '') throw new GodwitError({ code: 'FILES_PARTIAL', vm: name, why })
 }
 
-/** Returns whether the mount has succeeded. guestfish prints no status for a command that may fail. */
-async function tryMount(fish: Guestfish, device: string, at: string): Promise<boolean> {
-  const before = await fish.lines('mounts')
-  await fish.run(`-mount-ro ${quoted(device)} ${quoted(at)}`)
-  return (await fish.lines('mounts')).length > before.length
+const describe = ({ at, why }: Region): string => `${at} ${why}`
+
+async function whyMissing({ appliance, found, order }: Request): Promise<GodwitError> {
+  const { filesystem, name, path, sidecar, spec } = order
+  const owner = membersOf(spec).find((member) =>
+    mountsOf(spec, member).some((mount) => isWithin(path, mount.path)),
+  )?.sidecar
+  if (owner !== undefined && (sidecar ?? filesystem) === undefined)
+    return refused(`${path} is in the sidecar ${owner} of ${name}: add --sidecar ${owner}`)
+  // A file that its folder lists is damaged, not absent.
+  const isListed = (await appliance.names(posix.dirname(found.path))).includes(posix.basename(found.path))
+  if (isListed)
+    return new GodwitError({
+      code: 'FILES_UNREADABLE',
+      why: `${shown(found.path)} is damaged, or a loop of links`,
+    })
+  return new GodwitError({ code: 'NO_FILE', vm: name, path })
 }
 
-/** Returns whether the path exists and is not an empty folder. */
-async function hasContent(fish: Guestfish, path: string): Promise<boolean> {
-  if (!(await fish.holds(`is-dir ${quoted(path)} followsymlinks:true`)))
-    return fish.holds(`exists ${quoted(path)}`)
-  return (await fish.bytes(`ls0 ${quoted(path)} -`)).length > 0
-}
-
-const listFilesystems = async (fish: Guestfish): Promise<[string, string][]> =>
-  (await fish.pairs('list-filesystems')).filter(([, type]) => !['swap', 'unknown'].includes(type))
-
-const choices = (found: [string, string][]): string =>
-  found
-    .slice(0, 16)
-    .map(([device, type]) => `${device} (${type})`)
-    .join(', ')
-
-async function get(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {
-  const path = quoted(order.path)
-  if (!(await fish.holds(`is-file ${path} followsymlinks:true`))) {
-    if (!(await fish.holds(`exists ${path}`))) throw missing(order)
-    if (!(await fish.holds(`is-dir ${path} followsymlinks:true`)))
-      throw refused(`${order.path} is neither a regular file nor a folder`)
+async function get({ fish, found, order, write }: Request): Promise<void> {
+  if (found.type === 'directory') {
     const why = `${order.path} is a folder: get needs --to for it, and ls lists it`
     throw new GodwitError({ code: 'USAGE', why, cause: { code: 'is-folder' } })
   }
-  await fish.last(`download ${path} -`, write)
+  if (found.type !== 'file') throw refused(`${order.path} is neither a regular file nor a folder`)
+  await fish.last(`download ${word(found.path)} -`, write)
 }
 
-async function tar(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {
-  const path = quoted(order.path)
-  if (!(await fish.holds(`exists ${path}`))) throw missing(order)
-  if (!(await fish.holds(`is-dir ${path} followsymlinks:true`)))
-    throw refused(`${order.path} is not a folder; get reads a file`)
-  // Links are resolved first, because tar-out would follow an absolute link out of the guest's file systems.
-  const folder = (await fish.bytes(`realpath ${path}`)).subarray(0, -1)
-  await fish.last(`tar-out ${quoted(folder)} - numericowner:true`, write)
+async function tar({ appliance, fish, found, order, tree, write }: Request): Promise<void> {
+  if (found.type !== 'directory') throw refused(`${order.path} is not a folder; get reads a file`)
+  const hidden = tree.regionsBelow(found.path).filter(isHidden)
+  const leftOut = hidden.map(({ at }) => posix.relative(found.path, at))
+  await fish.last(await appliance.archiveCommand(found.path, leftOut), write)
 }
 
-async function list(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {
-  const { path } = order
-  const isDirectory = await fish.holds(`is-dir ${quoted(path)} followsymlinks:true`)
-  if (!isDirectory && !(await fish.holds(`exists ${quoted(path)}`))) throw missing(order)
-  // Latin-1 keeps the bytes of a name that is not UTF-8.
-  const names = isDirectory
-    ? (await fish.bytes(`ls0 ${quoted(path)} -`)).toString('latin1').split('\0').slice(0, -1).sort()
-    : [Buffer.from(path).toString('latin1')]
-  const folder = Buffer.from(isDirectory ? `${path}/` : '')
-  const entryOf = async (text: string): Promise<FileEntry> => {
-    const name = Buffer.from(text, 'latin1')
-    const whole = quoted(Buffer.concat([folder, name]))
-    const stat = new Map(await fish.pairs(`-lstatns ${whole}`))
+async function list({ appliance, fish, found, order, write }: Request): Promise<void> {
+  const entryOf = async (name: string, path: string): Promise<FileEntry> => {
+    const { stat, target = '', type = 'unknown' } = (await appliance.entry(path)) ?? {}
     const [mode = 0, bytes = 0, modifiedS = 0] = ['st_mode', 'st_size', 'st_mtime_sec'].map((key) =>
-      Number(stat.get(key) ?? 0),
+      Number(stat?.get(key) ?? 0),
     )
-    const type = TYPES[mode >> 12] ?? 'unknown'
-    const target = type === 'link' ? (await fish.bytes(`-readlink ${whole}`)).toString().slice(0, -1) : ''
-    const owner = `${stat.get('st_uid') ?? ''}:${stat.get('st_gid') ?? ''}`
+    const owner = `${stat?.get('st_uid') ?? ''}:${stat?.get('st_gid') ?? ''}`
     // `toJSON` returns null for a timestamp outside the range of `Date`.
     const modified = new Date(modifiedS * 1_000).toJSON() as string | null
     return {
-      name: name.toString(),
+      name,
       type,
       mode: (mode & 0o7777).toString(8).padStart(4, '0'),
       owner,
       bytes,
       modified,
-      target,
+      target: textOf(target),
     }
   }
+  const send = (entries: readonly FileEntry[]): Promise<void> =>
+    write(Buffer.from(entries.map((entry) => `${JSON.stringify(entry)}\n`).join('')))
+  if (found.type !== 'directory') return send([await entryOf(order.path, found.path)])
+  // Unlike `appliance.names`, this fails for a folder that cannot be read.
+  const names = (await fish.bytes(`ls0 ${word(found.path)} -`))
+    .toString('latin1')
+    .split('\0')
+    .slice(0, -1)
+    .sort()
   for (let at = 0; at < names.length; at += BATCH) {
-    const entries = await Promise.all(names.slice(at, at + BATCH).map(entryOf))
-    await write(Buffer.from(entries.map((entry) => `${JSON.stringify(entry)}\n`).join('')))
+    const batch = names.slice(at, at + BATCH)
+    await send(await Promise.all(batch.map((name) => entryOf(textOf(name), posix.join(found.path, name)))))
   }
 }
-
-const refused = (why: string): GodwitError => new GodwitError({ code: 'USAGE', why })
-
-const missing = ({ name, path }: FilesOrder): GodwitError =>
-  new GodwitError({ code: 'NO_FILE', vm: name, path })

@@ -8,7 +8,8 @@ import { type Routine, waitFor } from '../../base/routine.ts'
 import type { Reading } from '../../drivers/point-files.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { passTo, SETTLE_MS, withParams } from '../../toolkit/forwarding.ts'
-import { ticketFor } from '../vms/access.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
+import { checkSidecar, ticketFor } from '../vms/access.ts'
 import { findPoint, otherHolders } from './catalog.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -35,8 +36,10 @@ export function ticketForFiles(
   params: Params<'vm.files'>,
   point: Point,
 ): Answer<'vm.files'> {
-  const { action, by, filesystem, path } = params
+  const { action, by, filesystem, path, sidecar } = params
   const { name, vm } = point
+  const spec = specOf(point)
+  checkSidecar(spec, sidecar)
   const { files } = context.ports.drivers.namedIn(point)
   if (files === undefined) refuse({ code: 'UNSUPPORTED', what: 'reading files with the driver of this VM' })
   refuseIf(context.ports.drivers.main.whyNoFiles?.())
@@ -47,7 +50,8 @@ export function ticketForFiles(
       const { disks } = (yield* context.points.resolver.resolve(point)).point
       if (isCancelled) refuse({ code: 'CANCELLED', what: `the reading of ${path}` })
       using _use = context.retention.use(...disks.map(({ image }) => image))
-      yield* waitFor((done) => (reading = files?.({ name, disks, action, path, filesystem }, take, done)))
+      const order = { name, disks, spec, action, path, filesystem, sidecar }
+      yield* waitFor((done) => (reading = files?.(order, take, done)))
     }
     context.bugs.runner('vm files').run(resolveAndRead(), end)
     const cancel = (): void => {

@@ -115,7 +115,7 @@ export const GUEST_ACCESS = {
     waitFor((done) => ports.guestAccess.connect(params.peer, params.ticket, done)),
 } satisfies Handlers
 
-function checkSidecar(spec: VmSpec, sidecar: string | undefined): void {
+export function checkSidecar(spec: VmSpec, sidecar: string | undefined): void {
   const all = membersOf(spec).map((member) => member.sidecar)
   if (!all.includes(sidecar))
     refuse({

@@ -15,7 +15,7 @@ import { backupRule, drillCheck, keepRule, protection } from '../../vm/spec/spec
 import { CHOICE, shaped } from './points.ts'
 import { flag, nothing, onVm, type Rows, startsJob, typedName, VM_ID } from './row.ts'
 import { causeView } from '../cause-view.ts'
-import { fileAction, guestPath, ticket, visit } from './vm-access.ts'
+import { fileAction, guestPath, sidecar, ticket, visit } from './vm-access.ts'
 
 const backupView = z.object({
   id: z.string().describe('of the recovery point'),
@@ -210,6 +210,7 @@ export const BACKUPS = {
       action: fileAction,
       file: guestPath,
       filesystem: typedName.optional(),
+      sidecar,
     }),
     answer: ticket,
     kind: 'guest-ticket',

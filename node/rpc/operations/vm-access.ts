@@ -14,7 +14,7 @@ export const ticket = z.object({
   ticket: z.string(),
   mayBeBooting: z.boolean().optional().describe('the guest was started in the last few minutes'),
 })
-const sidecar = z.string().max(32).optional()
+export const sidecar = z.string().max(32).optional()
 export const fileAction = z.enum(['ls', 'get', 'tar'])
 /** A NUL character is refused, because it would end the path early. */
 export const guestPath = z
@@ -108,6 +108,7 @@ export const VM_ACCESS = {
       action: fileAction,
       path: guestPath,
       filesystem: typedName.optional(),
+      sidecar,
     }),
     ...entersGuest,
   },

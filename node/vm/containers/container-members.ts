@@ -5,6 +5,7 @@
  * (docs/internals/decisions/0028-sidecars.md). So a volume keeps its one holder, and whatever places, moves, saves or
  * recovers a VM takes them all.
  */
+import { hash } from 'node:crypto'
 import { slotted } from '../disk-slots.ts'
 import { ownMounts } from './container-folders.ts'
 import { IMAGE_SLOT } from '../runtimes.ts'
@@ -48,6 +49,10 @@ export function mountsOf(spec: Spec, { keys, sidecar }: Member): Mount[] {
   )
   return [...ofDisks, ...(keys.mounts ?? [])].toSorted((a, b) => a.path.length - b.path.length)
 }
+
+/** Returns the name of the file in `mounted/` of the disk of changes that holds a mount with `text`. */
+export const textFileOf = (sidecar: string | undefined, path: string): string =>
+  hash('sha256', `${sidecar} ${path}`).slice(0, 32)
 
 /** Whether the spec uses sidecars, mounts, shares or `seed`, which only a container on its host's kernel supports. */
 export const isStack = (spec: Spec): boolean =>

@@ -5,38 +5,13 @@ import { join } from 'node:path'
 import test from 'ava'
 import { runCli } from '../../../node/cli/program.ts'
 import type { Terminal } from '../../../node/cli/guest/terminal.ts'
-import { localChannels } from '../../../node/drivers/guest-access/local-channel.ts'
 import { encodeFailure } from '../../../protocols/failure.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { type GuestEvents, GuestStream } from '../../../protocols/guest/stream.ts'
 import { GUEST_WINDOW_BYTES } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import type { Channel } from '../../../protocols/transport.ts'
 import { folderOf } from '../../storage/folder.ts'
-import { fakeIo, type Replies, served, vmView } from './support.ts'
-
-const TICKET = { peer: 'p', host: 'crane', vm: 'web', ticket: 'a'.repeat(32) }
-const clock = {
-  after(_: number, run: () => void) {
-    const timer = setImmediate(run)
-    return { cancel: () => clearImmediate(timer) }
-  },
-}
-
-/** @param host The host's end of each connection. */
-function guest(host: (stream: GuestStream) => GuestEvents): Replies {
-  const open = (): Channel => {
-    const [near, far] = localChannels('crane', clock)
-    const stream: GuestStream = new GuestStream(
-      { send: (frame) => void far.send(frame), close: () => far.close() },
-      { data: (bytes, isError) => events.data(bytes, isError), ended: () => events.ended?.() },
-    )
-    const events = host(stream)
-    far.onFrame((frame) => stream.receive(frame))
-    return near
-  }
-  return { 'vm.exec': TICKET, 'vm.console': TICKET, 'guest.connect': () => ok(open()) }
-}
+import { clock, guest, TICKET } from './guest-host.ts'
+import { fakeIo, served, vmView } from './support.ts'
 
 const bytes = (text: string): Uint8Array => Buffer.from(text)
 
@@ -124,6 +99,56 @@ test('vm files get unpacks a folder whole or not at all, and replaces nothing', 
   t.is(await readFile(join(folder, 'nginx/a.conf'), 'utf8'), 'listen 80')
   t.is((await stat(join(folder, 'nginx'))).mode & 0o777, 0o700)
   t.is(await runCli(words, io), 2, io.stderr)
+})
+
+test('vm files saves a partial answer with its holes, names what it lacks, and exits with 7', async (t) => {
+  const folder = await folderOf(t)
+  const hole = Buffer.alloc(2 * GUEST_WINDOW_BYTES + 1)
+  const content = Buffer.concat([bytes('first'), hole, Buffer.alloc(5_000, 'last'), hole])
+  const failure = encodeFailure({ code: 'FILES_PARTIAL', vm: 'web', why: '/srv is encrypted' })
+  const holder = guest((stream) => {
+    setImmediate(() => {
+      stream.write(content.subarray(0, 7))
+      stream.write(content.subarray(7))
+      stream.end({ kind: 'bye', failure })
+    })
+    return { data() {} }
+  })
+  const point = { id: 'P', at: '2026-01-01T00:00:00Z', snapshot: '' }
+  const peer = await served({ ...holder, 'vm.files': TICKET, 'point.show': point })
+  t.teardown(() => peer.end())
+  const io = fakeIo()
+  t.is(await runCli(['--socket', peer.socket, 'vm', 'files', 'web', 'get', '/a', '--to', folder], io), 7)
+  t.regex(io.stderr, /partial, because in web \/srv is encrypted/)
+  t.true(content.equals(await readFile(join(folder, 'a'))))
+  t.true((await stat(join(folder, 'a'))).blocks * 512 < GUEST_WINDOW_BYTES / 4)
+})
+
+test('vm files get does not give the mask of an ACL to the group of a file', async (t) => {
+  const source = await folderOf(t)
+  const folder = await folderOf(t)
+  await writeFile(join(source, 'wages'), 'secret')
+  const acl = 'user::rw-\nuser:1001:rw-\ngroup::---\nmask::rw-\nother::---\n'
+  const pack = ['-c', '--format=pax', '--mode=660', `--pax-option=SCHILY.acl.access:=${acl}`]
+  const archive = execFileSync('tar', [...pack, '-C', source, 'wages'])
+  const failure = encodeFailure({ code: 'USAGE', why: 'a folder', cause: { code: 'is-folder' } })
+  let visits = 0
+  const holder = guest((stream) => {
+    setImmediate(() => {
+      if (++visits === 1) return stream.end({ kind: 'bye', failure })
+      stream.write(archive)
+      stream.end({ kind: 'exit', code: 0 })
+    })
+    return { data() {} }
+  })
+  const point = { id: 'P', at: '2026-01-01T00:00:00Z', snapshot: '' }
+  const peer = await served({ ...holder, 'vm.files': TICKET, 'point.show': point })
+  t.teardown(() => peer.end())
+  const io = fakeIo()
+  t.is(await runCli(['--socket', peer.socket, 'vm', 'files', 'web', 'get', '/a', '--to', folder], io), 0)
+  const input = execFileSync('tar', ['-c', '--acls', '-C', folder, 'a/wages'])
+  // A file system without ACLs gives the file to its owner alone.
+  t.regex(String(execFileSync('tar', ['-tvv', '--acls'], { input })), /user:\w+:rw-,group::---|^-rw------- /)
 })
 
 test('vm cp sends what a link leads to under the name of the link', async (t) => {

@@ -2,6 +2,7 @@
 import { type ArgumentRow, type Command, instead, type OptionRow } from '../../command.ts'
 import { VM } from '../arguments.ts'
 import { ACCESS, PLACE, SAVED_VM, WHERE } from '../backup-access.ts'
+import { SIDECAR_FLAG } from './container-flags.ts'
 import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
 import { humanBytes } from '../../../../protocols/wording/amounts.ts'
 
@@ -9,7 +10,7 @@ const ARGUMENTS: readonly ArgumentRow[] = [
   {
     name: 'action',
     summary:
-      'ls lists a folder, get copies a file or a folder, and tar packs a folder with its owners and modes',
+      'ls lists a folder, get copies a file or a folder, and tar packs a folder with its owners, modes and ACLs',
     complete: ['ls', 'get', 'tar'],
   },
   { name: 'guest-path', summary: 'as the guest names it; / by default', optional: true },
@@ -22,6 +23,7 @@ const OPTIONS: readonly OptionRow[] = [
     flags: '--filesystem <device>',
     summary: "read this one, as /dev/sdb1, not those that the guest's system mounts",
   },
+  SIDECAR_FLAG,
   ...ACCESS,
 ]
 
@@ -47,7 +49,7 @@ export const VM_FILES: Command = {
   summary: 'List or get files of a VM from a recovery point or a backup',
   about:
     'Without --at or --point it reads the newest point. A peer that holds the point reads it, or with --from this peer, and needs ' +
-    'the package guestfish. The VM stays as it is.',
+    'the package guestfish. The VM stays as it is. The exit status is 7 if the answer lacks a file system that cannot be read.',
   arguments: [VM, ...ARGUMENTS],
   options: [
     { flags: '--from <place>', summary: `read a backup, also of a VM that is gone: ${WHERE}`, file: 'host' },
