@@ -51,7 +51,8 @@ export async function checkOrder(session: Session, { basis, command, values }: O
   const { fields } = FORMS[command]
   const unknown = Object.keys(values).find((key) => !fields.some(({ name }) => name === key))
   if (unknown !== undefined) usage(`the console has no field ${unknown} for ${command}`)
-  if (command === 'vm files' && values['action'] !== 'ls') usage('the console only lists files')
+  if (command === 'vm files' && !['ls', 'get'].includes(values['action'] as string))
+    usage('the console only lists and gets files')
   for (const { hint, isArgument, isRequired, name, suggests } of fields) {
     const texts = textsOf(values[name])
     // A missing argument is refused, because the next argument would take its place without passing its guard.

@@ -10,6 +10,7 @@ import type { Terminal } from '../cli/guest/terminal.ts'
 import type { Io } from '../cli/invocation.ts'
 import { runCli } from '../cli/program.ts'
 import type { Session } from '../cli/session.ts'
+import { Download } from './download.ts'
 import { FORMS } from './forms.ts'
 import { checkOrder } from './guards.ts'
 import { NEW_RUN, type RunRequest, type RunState } from './model/messages.ts'
@@ -39,6 +40,7 @@ const FLAGS: Readonly<Record<RunRequest['purpose'], readonly string[]>> = {
 }
 
 export class Run {
+  readonly download = new Download((hasDownload) => this.#update({ hasDownload }))
   readonly #session: Session
   readonly #request: RunRequest
   readonly #sockets = new Set<WebSocket>()
@@ -145,6 +147,7 @@ export class Run {
       err: (text) =>
         text.endsWith(PROMPT) ? this.#update({ question: text.slice(0, -PROMPT.length) }) : this.#print(text),
       bytes: (_, bytes) => this.#print(Buffer.from(bytes).toString()),
+      download: (name, content) => this.download.offer(name, content),
       readAll: () => Promise.resolve(new Uint8Array()),
       readLine: () => this.#readAnswer(),
       ...(uploadBytes !== undefined && {

@@ -1,4 +1,5 @@
 /** Keeps the runs of `godwit ui`, so that a page that was reloaded finds its commands again. */
+import type { ServerResponse } from 'node:http'
 import type { WebSocket } from 'ws'
 import type { Session } from '../cli/session.ts'
 import { parseRunRequest } from './guards.ts'
@@ -33,6 +34,11 @@ export class Runs {
     const run = new Run(this.#session, ++this.#lastId, request)
     this.#runs.set(this.#lastId, run)
     void run.start(socket).then(() => this.#forgetOld())
+  }
+
+  /** Sends the file that the run with this id has on offer. */
+  sendDownload(id: number, response: ServerResponse): void {
+    if (this.#runs.get(id)?.download.send(response) !== true) response.writeHead(404).end()
   }
 
   hangUp(): void {

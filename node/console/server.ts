@@ -1,7 +1,7 @@
 /**
  * `godwit ui`: serves the web console on loopback. It sends the same requests as any command, so roles, signatures and
  * the audit apply, and the peer needs no code for the console. Every request passes the gate, and then goes to routes.ts,
- * or as a WebSocket to runs.ts.
+ * or as a WebSocket or a download to runs.ts.
  */
 import { once } from 'node:events'
 import { createServer, type RequestListener, type Server } from 'node:http'
@@ -31,7 +31,10 @@ export async function serveUi(session: Session): Promise<number> {
   const gate = new Gate()
   const runs = new Runs(session)
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MESSAGE_BYTES_MAX })
-  const server = createServer({ maxHeaderSize: HEADER_BYTES_MAX }, behindGate(gate, routesOf(session, runs)))
+  const server = createServer(
+    { maxHeaderSize: HEADER_BYTES_MAX },
+    behindGate(gate, routesOf(session, runs), runs),
+  )
   server.on('upgrade', (request, socket, head) => {
     socket.on('error', () => {})
     const verdict = gate.check(request)
@@ -56,12 +59,14 @@ export async function serveUi(session: Session): Promise<number> {
   return INTERRUPTED
 }
 
-function behindGate(gate: Gate, app: Hono): RequestListener {
+function behindGate(gate: Gate, app: Hono, runs: Runs): RequestListener {
   const handle = getRequestListener(app.fetch, { overrideGlobalObjects: false })
   return (request, response) => {
     response.setHeaders(new Map(Object.entries({ ...HEADERS, 'referrer-policy': 'no-referrer' })))
     const verdict = gate.check(request)
-    if (verdict.kind === 'open') void handle(Object.assign(request, { url: verdict.url }), response)
+    const [, run] = (verdict.kind === 'open' && /^\/download\/(\d+)$/.exec(verdict.url)) || []
+    if (run !== undefined) runs.sendDownload(Number(run), response)
+    else if (verdict.kind === 'open') void handle(Object.assign(request, { url: verdict.url }), response)
     else if (verdict.kind === 'closed')
       response.writeHead(403, { 'content-type': 'text/plain' }).end(`${verdict.why}\n`)
     else response.writeHead(303, { location: verdict.location, 'set-cookie': verdict.cookie }).end()

@@ -53,6 +53,8 @@ export type RunState = {
   readonly canCancel: boolean
   /** The bytes of the upload that the command has read. */
   readonly receivedBytes: number
+  /** Whether the command has a file that waits for the browser at `download/ID`. */
+  readonly hasDownload: boolean
   /** The exit status, or null while a command runs. */
   readonly exit: number | null
 }
@@ -66,6 +68,7 @@ export const NEW_RUN: RunState = {
   question: '',
   canCancel: false,
   receivedBytes: 0,
+  hasDownload: false,
   exit: null,
 }
 

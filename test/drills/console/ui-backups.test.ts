@@ -1,5 +1,5 @@
 /** The backups of a Linux VM in the web console, with Chromium and a real peer, from their schedule to the end of their repository. */
-import { renameSync } from 'node:fs'
+import { existsSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import ava, { type ExecutionContext } from 'ava'
 import type { Answer } from '../../../node/rpc/operations.ts'
@@ -83,6 +83,18 @@ test('the files of a backup are listed', async (t) => {
   await guestHasEnded()
   await ui.inspect('backup-files')
   t.regex(await ui.textOf('dialog pre'), /^dir\w* .* etc$/m)
+  await ui.press('dialog', 'Close')
+})
+
+test('a file of a backup is downloaded', async (t) => {
+  await ui.browser.do('Page.setDownloadBehavior', { behavior: 'allow', downloadPath: mesh.folder })
+  await ui.press('main', 'Download a file')
+  await ui.fillIn({ 'guest-path': '/etc/passwd' })
+  await ui.press('dialog', 'Download a file')
+  await guestHasEnded()
+  await ui.inspect('backup-download')
+  await until('the download', () => existsSync(join(mesh.folder, 'passwd')))
+  t.regex(readFileSync(join(mesh.folder, 'passwd'), 'utf8'), /^root:/)
   await ui.press('dialog', 'Close')
 })
 

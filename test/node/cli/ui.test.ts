@@ -1,5 +1,5 @@
 /** The server of `godwit ui`, without a browser. test/drills/console/ui.test.ts has Chromium. */
-import { EventEmitter, once } from 'node:events'
+import { EventEmitter, on, once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
 import { basename } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
@@ -11,7 +11,11 @@ import { READS } from '../../../node/console/model/actions.ts'
 import type { RunState } from '../../../node/console/model/messages.ts'
 import { uploadFrom } from '../../../node/console/upload.ts'
 import { OPERATIONS } from '../../../node/rpc/operations.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { encodeFailure } from '../../../protocols/failure.ts'
+import { GUEST_WINDOW_BYTES } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
+import { guest, TICKET } from './guest-host.ts'
 import { fakeIo, jobView, refusing, served, type } from './support.ts'
 
 async function open(t: ExecutionContext, replies: object = { 'job.show': { ...jobView, state: 'done' } }) {
@@ -148,7 +152,8 @@ test('no field names a file or a variable of this machine, and no read changes a
   ])
     await refuses('image import', { name: 'a', path: source })
   await refuses('run', { name: 'a', image: 'nginx', env: 'HOME' })
-  await refuses('vm files', { vm: 'web', action: 'get' })
+  await refuses('vm files', { vm: 'web', action: 'tar' })
+  await refuses('vm files', { vm: 'web', action: 'get', 'guest-path': '/a', to: file })
   await run('vm create', { name: 'a', disk: '1GiB', cdrom: file, start: false })
   await run('vm set', { vm: 'web', cdrom: file })
   t.regex((await ask(`${path}read/backup.list?params={"path":"/etc"}`, own)).text, /only repositories/)
@@ -205,4 +210,49 @@ test('an upload fails unless it has exactly the announced size', async (t) => {
   }
   t.is(await upload(4), 'abcd')
   for (const bytes of [3, 5]) await t.throwsAsync(upload(bytes), { message: /had 4 bytes/ })
+})
+
+test('the browser downloads a file once, a folder as an archive, and nothing that was cut off', async (t) => {
+  const large = 'x'.repeat(3 * GUEST_WINDOW_BYTES)
+  let answers: { content?: string; failure?: Failure }[] = []
+  const holder = guest((stream) => {
+    const { content = '', failure } = answers.shift() ?? {}
+    setImmediate(() => {
+      stream.write(Buffer.from(content))
+      stream.end(failure ? { kind: 'bye', failure: encodeFailure(failure) } : { kind: 'exit', code: 0 })
+    })
+    return { data() {} }
+  })
+  const point = { id: 'P', at: '2026-01-01T00:00:00Z', snapshot: '' }
+  const { ask, first, own, path } = await open(t, { ...holder, 'vm.files': TICKET, 'point.show': point })
+  const download = async (...given: typeof answers) => {
+    answers = given
+    const values = { vm: 'web', action: 'get', 'guest-path': '/srv/ü' }
+    const request = JSON.stringify({ purpose: 'task', orders: [{ command: 'vm files', values }] })
+    const socket = new WebSocket(`ws://${first.host}${path}run?request=${encodeURIComponent(request)}`, {
+      headers: own,
+    })
+    let fetched: Promise<object> | undefined
+    for await (const [data] of on(socket, 'message')) {
+      const { exit, hasDownload, id } = JSON.parse(String(data)) as RunState
+      if (hasDownload) fetched ??= ask(`${path}download/${id}`, own).catch(() => ({ isBroken: true }))
+      if (exit !== null) return { exit, file: await fetched }
+    }
+    return {}
+  }
+  const named = (name: string) => ({ 'content-disposition': `attachment; filename*=UTF-8''${name}` })
+  t.like(await download({ content: large }), { exit: 0, file: { text: large, headers: named('%c3%bc') } })
+  t.is((await ask(`${path}download/1`, own)).status, 404)
+  t.is((await ask(`${path}download/1`)).status, 403)
+  t.like(await download({}), { exit: 0, file: { status: 200, text: '' } })
+  t.like(
+    await download(
+      { failure: { code: 'USAGE', why: 'a folder', cause: { code: 'is-folder' } } },
+      { content: 'archive', failure: { code: 'FILES_PARTIAL', vm: 'web', why: '/srv is encrypted' } },
+    ),
+    { exit: 7, file: { text: 'archive', headers: named('%c3%bc%2e%74%61%72') } },
+  )
+  const failure = { code: 'FILES_UNREADABLE', why: 'a damaged block' } as const
+  t.deepEqual(await download({ failure }), { exit: 1, file: undefined })
+  t.deepEqual(await download({ content: large, failure }), { exit: 1, file: { isBroken: true } })
 })

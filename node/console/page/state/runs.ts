@@ -66,6 +66,8 @@ function connect(query: Record<string, string>): Run {
   const state = signal(NEW_RUN)
   const { promise: ended, resolve } = Promise.withResolvers<RunState>()
   const take = (next: RunState): void => {
+    if (next.hasDownload && !state.value.hasDownload)
+      Object.assign(document.createElement('a'), { href: `download/${next.id}`, download: '' }).click()
     state.value = next
     if (next.exit !== null) resolve(next)
   }

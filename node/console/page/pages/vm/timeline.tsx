@@ -4,7 +4,6 @@ import { useState } from 'preact/hooks'
 import { clock, day } from '../../../../base/phrases.ts'
 import { axisFor, type Moment } from '../../../model/timeline.ts'
 import { ActionButton } from '../../parts/actions.tsx'
-import { OrderLines } from '../../parts/command.tsx'
 import { nowMs, placeOf, type Vm } from '../../state/mesh.ts'
 
 const LANE_PX = 24
@@ -158,16 +157,16 @@ function Restorers({ moment, vm }: { vm: Vm; moment: Moment }) {
         values={files}
         fields="guest-path"
         keepsOutput
-        about={
-          <>
-            The console lists a folder. To get a file, type this command with the file's path:
-            <OrderLines
-              orders={[
-                { command: 'vm files', values: { ...files, action: 'get', 'guest-path': '/etc/hosts' } },
-              ]}
-            />
-          </>
-        }
+        about="Lists a folder as it was at this point."
+      />
+      <ActionButton
+        label="Download a file"
+        subject={restore.subject}
+        command="vm files"
+        values={{ ...values, from: place, action: 'get' }}
+        fields="guest-path"
+        keepsOutput
+        about="Type the file's path in the guest, such as /etc/hosts. A folder arrives as a tar archive."
       />
       <ActionButton
         {...restore}
