@@ -88,6 +88,9 @@ test('the files of a backup are listed', async (t) => {
 
 test('a file of a backup is downloaded', async (t) => {
   await ui.browser.do('Page.setDownloadBehavior', { behavior: 'allow', downloadPath: mesh.folder })
+  await ui.find('harbour/orders')
+  await ui.press('main', 'Protection')
+  await ui.shows('.lanes', /backups/)
   await ui.press('main', 'Download a file')
   await ui.fillIn({ 'guest-path': '/etc/passwd' })
   await ui.press('dialog', 'Download a file')
