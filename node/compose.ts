@@ -183,6 +183,7 @@ export class Node {
       backupTurns: guests.backupTurns,
       findings: guests.findings,
       volumes: guests.volumes,
+      deletedData: guests.deletedData,
       pairs: guests.pairs,
       health: guests.health,
       routing,

@@ -132,8 +132,12 @@ export const FEATURES: readonly Feature[] = [
   {
     level: PROTECTED_SITES,
     name: 'protected sites',
-    // This level adds: commands `site-owner`, `site-restore` and `network-restore`, with fields `owner` and `restore` of a site.
-    until: 'backups hold no set-up, and `site restore` and `owner-key` are refused',
+    // This level adds: commands `site-owner`, `site-restore` and `network-restore`, with fields `owner` and `restore` of a site;
+    // the deleted VMs and volumes of a site, with `vm-undelete`, `vm-purge`, `volume-undelete` and `volume-purge`; field
+    // `isPurged` of tombstones and homes; `deletionLock` in a spec.
+    until:
+      'backups hold no set-up; a deletion cannot be undone, and `--purge` reaches only the host of the VM; `site restore`, ' +
+      '`owner-key` and `--deletion-lock` are refused',
   },
 ]
 

@@ -359,6 +359,10 @@ export const HOST_BRIDGES_MAX = 32
 export const HOST_LANS_MAX = 32
 /** The most deleted VMs that a site remembers, so that a late command of a move does not restore one. */
 export const TOMBSTONES_MAX = 1_024
+/** How long a deleted VM or volume can be undeleted. A mistake of one Friday is still undone on the next. */
+export const DELETED_KEEP_MS = 7 * 86_400_000
+/** The most deleted VMs, and the most deleted volumes, that a site keeps. The record of each VM has its spec. */
+export const DELETED_MAX = 256
 /** The most deleted or attached volumes that a recovered site remembers, so that no returning host adds one again. */
 export const FORMER_VOLUMES_MAX = 256
 /** The most withdrawn proposals that a site remembers. Each failed restore, creation or drill adds one or two. */

@@ -90,6 +90,10 @@ export const KEYSPACE = {
     prefix: 'salvaged/',
     what: 'kept disks whose volumes this host has given back to a recovered log',
   },
+  deleted: {
+    prefix: 'deleted/',
+    what: 'deleted VMs and volumes: for how long this peer had run when it learnt of each deletion',
+  },
   finding: {
     prefix: 'finding/',
     what: "what this peer's backups, verifications and drills have found wrong",

@@ -129,6 +129,8 @@ const grantShape = record(
     membership: optional(text(2 * PROPOSAL_BYTES_MAX)),
     /** The newest terms of the lease under which another site may take the VM over. */
     lease: optional(siteLease),
+    /** Whether the VM is being deleted in a way that can be undone, so that its disks stay. */
+    keepsDisks: optional(boolean),
   }),
 )
 export type Grant = Of<typeof grantShape>
@@ -159,6 +161,10 @@ const promiseShape = record({
   attempt: optional(integer(0, 2 ** 52)),
   /** Whether this host gave the VM up by deleting it. A recovered log may have lost that deletion. */
   isDeleted: optional(boolean),
+  /** The last grant of a deleted VM, for as long as this host keeps its disks and its user data for an undelete. */
+  kept: optional(grantShape),
+  /** The restore for which the `disks` of a deleted VM were made. */
+  origin: optional(ulid),
 })
 export type HolderPromise = Of<typeof promiseShape>
 export const holderPromise = codec('promise', promiseShape)

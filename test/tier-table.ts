@@ -38,6 +38,7 @@ const TABLE: Table = {
     'migration/swarm/{blocks,busy-peers,manifest,read-order,swarm}',
     'node/{bundle,outside-input,placement/rules,reconcile/steps,state/recorded-logs,vm/record,vm/spec-options}',
     'node/features/{backups/restored-vm,backups/findings,points/losses,points/confirmations,points/inherited-rules}',
+    'node/features/deletions/undelete',
     'node/cli/{destroying,dry-runs,first-tasks,join,launcher,right-command,true-applies,ui,whole-operations}',
     'node/cluster/{agreement/backup-generations,agreement/rival-generations,data-folder/restored-host}',
     'node/cluster/{peers/removed-destination,raft/group,raft/slow-hosts}',

@@ -48,6 +48,7 @@ import { FLEET_SITE_COMMANDS } from './commands/fleet-sites.ts'
 import { PROJECT_COMMANDS } from './commands/project.ts'
 import { RUN } from './commands/vms/run.ts'
 import { VOLUME_COMMANDS } from './commands/volume.ts'
+import { DELETED_VM_COMMANDS, DELETED_VOLUME_COMMANDS } from './commands/deleted.ts'
 import { DRIVER_CHECK } from './commands/driver.ts'
 import { DEVICE_COMMANDS } from './commands/device.ts'
 import { OWNER_KEY_COMMANDS } from './commands/owner-key.ts'
@@ -91,6 +92,7 @@ const ROWS: readonly Command[] = [
   ...REPLICA_COMMANDS,
   FAILOVER_COMMAND,
   ...VM_RESTORE_COMMANDS,
+  ...DELETED_VM_COMMANDS,
   VM_FILES,
   ...BACKUP_COMMANDS,
   ...IMAGE_COMMANDS,
@@ -101,6 +103,7 @@ const ROWS: readonly Command[] = [
   ...FILE_COMMANDS,
   IMPORT,
   ...VOLUME_COMMANDS,
+  ...DELETED_VOLUME_COMMANDS,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS_COMMANDS,
   ...JOB_COMMANDS,

@@ -63,7 +63,7 @@ const OPTION_GROUPS: Readonly<Record<string, RegExp>> = {
   'Placement and failover': /^(apart|failover|label|other-sites|policy|prefer|require|rpo|together)$/,
   'Health checks': /^health/,
   'More options':
-    /^(autostart|barred|expendable|expires|param|project|queue|raw-user-data|service|tag|template)$/,
+    /^(autostart|barred|deletion-lock|expendable|expires|param|project|queue|raw-user-data|service|tag|template)$/,
 }
 
 /** Returns the options of a command under their titles, with the common options first. */

@@ -1,7 +1,9 @@
 /**
- * Names the right command when `vm restore`, `vm failover` or `site recover` is refused because another of them fits.
+ * Names the right command when `vm delete`, `vm restore`, `vm failover` or `site recover` is refused because another of them fits.
  *
- *   vm restore     the VM's host does not answer, or the VM was deleted    vm failover
+ *   vm delete      --purge finds the VM deleted already                    vm purge
+ *   vm restore     the VM's host does not answer                           vm failover
+ *                  the VM can be undeleted                                 vm undelete
  *                  only a backup has what was asked for                    vm restore --from
  *   ... --from     the VM's site is silent, and other hosts have points    vm failover
  *   vm failover    the VM's host answers                                   vm restore
@@ -54,10 +56,26 @@ export const afterRestore: Adviser = async (session, failure, name) => {
     )
   }
   if (failure.code !== 'NO_POINT' && !isUnknown(failure, 'vm')) return undefined
-  // The recovery points that other hosts store outlive their VM.
-  if (failure.code === 'NOT_FOUND' && (await hasPoints(session, name)))
-    return `${failover()}, because only its recovery points are left`
-  return fromBackup(session, name)
+  return (await toUndelete(session, name)) ?? fromBackup(session, name)
+}
+
+export const afterDelete: Adviser = async (session, failure, name) =>
+  session.has('purge') && isUnknown(failure, 'vm') && (await isUndeletable(session, name))
+    ? `${line('vm', 'purge', name)}, because it is deleted already`
+    : undefined
+
+/** Advises `vm undelete` if a deleted VM can be undeleted, which loses nothing. */
+export const toUndelete = async (session: Session, name: string): Promise<string | undefined> =>
+  (await isUndeletable(session, name))
+    ? `${line('vm', 'undelete', name)} brings it back as it was when it was deleted`
+    : undefined
+
+async function isUndeletable(session: Session, name: string): Promise<boolean> {
+  const list = await session.get('deleted.list', { kind: 'vm' }, LOOKUP_MS).catch(() => undefined)
+  const named = list?.deleted.filter((vm) => vm.id === name || isNamed(vm, name)) ?? []
+  if (named.length === 0 || name.includes('/') || named[0]?.id === name) return named.length > 0
+  const own = await ownSite(session)
+  return named.some(({ site }) => site === own)
 }
 
 /** The original advice leads to --force, which would restore a backup although a replica may be newer. */
@@ -76,7 +94,7 @@ export const afterFailover: Adviser = async (session, failure, name) => {
     const own = await ownSite(session)
     return `${line('site', 'recover', name, '--to', own === name ? 'SITE' : own, '--dry-run')}, because ${name} is a site`
   }
-  return (await ofHostNamed(session, name)) ?? fromBackup(session, name)
+  return (await ofHostNamed(session, name)) ?? (await toUndelete(session, name)) ?? fromBackup(session, name)
 }
 
 export const afterSiteRecover: Adviser = async (session, failure, name) => {

@@ -33,7 +33,13 @@ const POLICY = [
 ].join('; ')
 
 /** These reads list a repository, measure a disk, or wait for every site. */
-const SLOW_READS: ReadonlySet<ReadName> = new Set(['backup.list', 'df', 'volume.list', 'job.list-all'])
+const SLOW_READS: ReadonlySet<ReadName> = new Set([
+  'backup.list',
+  'deleted.list',
+  'df',
+  'volume.list',
+  'job.list-all',
+])
 const SLOW_READ_MS = 4 * 60_000
 
 /** An older peer refuses an unknown operation with UNSUPPORTED, and an unknown parameter with USAGE. */

@@ -11,6 +11,7 @@ import type { DiskWork } from '../../protocols/disk-work.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { DEFAULT_POOL } from '../../protocols/pools.ts'
 import { inOrder } from '../base/tasks.ts'
 import type { VmSpec } from '../vm/spec/spec.ts'
 import type { Disks, PoolState } from './disks.ts'
@@ -51,6 +52,11 @@ export class Drivers {
   readonly pairing: Pairing
   /** Returns why the disks of a VM cannot be stored as images yet. */
   whyNotCaptured: (vm: VmId) => Failure | undefined = () => undefined
+  /** The room of deleted VMs and volumes in a pool, which new disks may take. `giveUpOldest` says whether there was any. */
+  deletedRoom = {
+    bytesIn: (_pool: string, done: Done<number>): void => done(ok(0)),
+    giveUpOldest: (_pool: string, done: Done<boolean>): void => done(ok(false)),
+  }
   readonly #byName: ReadonlyMap<string, Driver>
   readonly #nameIn: NameIn
   readonly #reservedMemoryMiB: number
@@ -237,6 +243,22 @@ function routedDisks(drivers: Drivers): Disks {
   const of = (vm: VmId): Disks => drivers.of(vm).disks
   const keeping = (name: string): Disks =>
     all.find((each) => each.keptCopies().some((copy) => copy.name === name)) ?? main
+  // The room is freed between two attempts, because a driver cannot delete disks while it makes others.
+  const withRoom = <T>(vm: VmId, done: Done<T>, work: (done: Done<T>) => void): void =>
+    work((outcome) => {
+      if (outcome.ok || outcome.failure.code !== 'DISK_FULL') return done(outcome)
+      drivers.deletedRoom.giveUpOldest(drivers.poolOf(vm) ?? DEFAULT_POOL, (freed) =>
+        freed.ok && freed.value ? withRoom(vm, done, work) : done(outcome),
+      )
+    })
+  const checkRoom: Disks['checkRoom'] = (pool, what, images, done) =>
+    main.checkRoom?.(pool, what, images, (outcome) => {
+      if (outcome.ok || outcome.failure.code !== 'QUOTA') return done(outcome)
+      const { freeBytes, neededBytes, usedBytes } = outcome.failure
+      drivers.deletedRoom.bytesIn(pool ?? DEFAULT_POOL, (deleted) =>
+        done(deleted.ok && neededBytes <= freeBytes + usedBytes + deleted.value ? ok(undefined) : outcome),
+      )
+    })
   return {
     remove: (vm, done) => inOrder(all, (each, next) => each.remove(vm, next), ended(done)),
     unstage: (vm, done) => inOrder(all, (each, next) => each.unstage(vm, next), ended(done)),
@@ -248,10 +270,12 @@ function routedDisks(drivers: Drivers): Disks {
     labelsOf: (vm) => of(vm).labelsOf(vm),
     label: (vm, ...rest) => of(vm).label(vm, ...rest),
     dropKeptCopy: (name, done) => keeping(name).dropKeptCopy(name, done),
-    prepare: (vm, ...rest) => of(vm).prepare(vm, ...rest),
-    stage: (vm, ...rest) => of(vm).stage(vm, ...rest),
+    prepare: (vm, state, done, ...rest) =>
+      withRoom(vm, done, (own) => of(vm).prepare(vm, state, own, ...rest)),
+    stage: (vm, state, done, ...rest) => withRoom(vm, done, (own) => of(vm).stage(vm, state, own, ...rest)),
     foresee: (vm, state) => of(vm).foresee?.(vm, state),
-    change: (vm, ...rest) => of(vm).change(vm, ...rest),
+    change: (vm, changes, done, ...rest) =>
+      withRoom(vm, done, (own) => of(vm).change(vm, changes, own, ...rest)),
     keepChanges: (vm, terms, done) =>
       (of(vm).keepChanges ?? ((_vm, _terms, no) => no(ok(false))))(vm, terms, done),
     recordReads: (vm) => of(vm).recordReads?.(vm),
@@ -260,7 +284,7 @@ function routedDisks(drivers: Drivers): Disks {
     unknownFolder: (vm) => main.unknownFolder?.(vm),
     pools: () => main.pools?.() ?? [],
     ...(main.checkPoolChange && { checkPoolChange: main.checkPoolChange.bind(main) }),
-    ...(main.checkRoom && { checkRoom: main.checkRoom.bind(main) }),
+    ...(main.checkRoom && { checkRoom }),
     ...(main.usage && { usage: main.usage.bind(main) }),
     has: (vm) => of(vm).has(vm),
     madeFrom: (vm) => of(vm).madeFrom(vm),

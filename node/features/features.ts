@@ -56,6 +56,10 @@ export const FEATURES = {
       (site.state.advice !== undefined ||
         Object.values(site.state.hosts).filter((host) => !isWitness(host)).length > 1),
   },
+  deletions: {
+    load: () => import('./deletions/feature.ts'),
+    answers: ['deleted', 'vm.purge', 'vm.undelete', 'volume.purge', 'volume.undelete'],
+  },
   'early-starts': {
     load: () => import('./early-starts/feature.ts'),
     answers: ['early'],

@@ -16,6 +16,7 @@ import { POINT_EXPIRY } from './points/host/points.ts'
 import { POINT_RESOLVING } from './points/host/resolver.ts'
 import { POINT_SCHEDULE } from './points/host/schedule.ts'
 import { SNAPSHOT_OFFERS } from './points/host/following.ts'
+import { DELETED_DATA } from './deletions/host/deleted-data.ts'
 import { KEPT_POINTS } from './points/host/kept-points.ts'
 import { DISK_LABELLING } from './vms/disk-labelling.ts'
 import { VOLUME_CHORES } from './volumes/host-volumes.ts'
@@ -99,6 +100,7 @@ export const PEER_LOOPS: readonly Loop<Context>[] = [
   SNAPSHOT_OFFERS,
   KEPT_POINTS,
   VOLUME_CHORES,
+  DELETED_DATA,
   DEVICE_RELEASE,
   UNKNOWN_VMS,
   RESERVATION_EXPIRY,

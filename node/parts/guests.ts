@@ -51,6 +51,9 @@ import { HealthWatcher } from '../features/vms/health/watcher.ts'
 import type { HandOver } from '../features/networks/routing/hand-over.ts'
 import { HostSecrets } from '../reconcile/host-secrets.ts'
 import { HostVolumes } from '../features/volumes/host-volumes.ts'
+import { DeletedData } from '../features/deletions/host/deleted-data.ts'
+import { PROTECTED_SITES } from '../../protocols/features.ts'
+import { DEFAULT_POOL } from '../../protocols/pools.ts'
 import { deviceMark } from '../reconcile/held-devices.ts'
 import { matches } from '../../protocols/rate/schedule.ts'
 import type { Bugs } from '../base/events/bugs.ts'
@@ -92,6 +95,7 @@ export class Guests {
   readonly findings: BackupFindings
   readonly pairs: Pairs
   readonly volumes: HostVolumes
+  readonly deletedData: DeletedData
   readonly health: HealthWatcher
   readonly presentation: HostReport
   /**
@@ -110,7 +114,7 @@ export class Guests {
    */
   readonly #runner: Runner
 
-  constructor({ identity, limits }: NodeConfig, given: Ports, deps: Dependencies) {
+  constructor({ identity, limits, storePool = DEFAULT_POOL }: NodeConfig, given: Ports, deps: Dependencies) {
     const hosts = (): string[] => Object.keys(deps.agreement.site.state.hosts)
     const escrows = (): string[] => {
       const { state } = deps.agreement.mesh
@@ -206,6 +210,22 @@ export class Guests {
       isUnconfirmed: (vm) => demands.whyUnconfirmed(vm) !== undefined,
       catchUp: () => catchUp({ agreement, rpc }, 'site'),
     })
+    this.deletedData = new DeletedData({
+      ...ports,
+      agreement,
+      storePool,
+      vms,
+      imagesNamedBy,
+      holdings: this.points.holdings,
+      volumes: this.volumes,
+      discard: (unused) => images.retention.discard(unused),
+      isClosed: () => deps.border.isClosed,
+      catchUp: () => catchUp({ agreement, rpc }, 'site'),
+    })
+    ports.drivers.deletedRoom = {
+      bytesIn: (pool, done) => this.#runner.run(images.retention.deletedRoom.bytesIn(pool), done),
+      giveUpOldest: (pool, done) => this.#runner.run(images.retention.deletedRoom.giveUpOldest(pool), done),
+    }
     this.health = new HealthWatcher({
       ...ports,
       guests: ports.guestAccess.guests,
@@ -233,6 +253,7 @@ export class Guests {
       }),
       this.pairs,
       this.volumes,
+      this.deletedData,
       { references: () => vms.pendingWork.proposals().map(({ images }) => ({ kind: 'use', images })) },
       this.moves,
       { marksOf: (vm) => ({ health: this.health.markOf(vm) }) },
@@ -352,12 +373,14 @@ export class Guests {
       boot: this.#ports.boot,
       recordOf: (vm) => site.state.vms[vm],
       placedHere: () => this.#placedHere(),
-      position: ({ askedMs, id, version = [] }) => {
+      position: ({ askedMs, deleting, deletion, id, version = [] }) => {
         const position = { generation: site.generation, index: site.appliedIndex }
         const membership = membershipIn(site.state, id)
+        const keepsDisks = deleting && site.level >= PROTECTED_SITES && deletion?.isPurge !== true
         return {
           ...position,
           version,
+          ...(keepsDisks && { keepsDisks }),
           ...(askedMs !== undefined && { askedMs }),
           ...(membership && { membership: JSON.stringify(membership) }),
         }
@@ -399,7 +422,10 @@ export class Guests {
         propose(`stopped ${vm}`, { kind: 'vm-want', vm, wanted: 'stopped', kill: false }),
       proposeWish: (vm, { atMs, kill, wanted }) =>
         propose(`wish ${vm}`, { kind: 'vm-want', vm, wanted, kill, askedMs: atMs, isWish: true }),
-      proposeGone: (vm, epoch) => propose(`gone ${vm}`, { kind: 'vm-gone', vm, epoch }),
+      proposeGone: (vm, epoch, keepsDisks) => {
+        const kept = keepsDisks && { keptMs: Math.round(this.#deps.observation().time().nowMs) }
+        propose(`gone ${vm}`, { kind: 'vm-gone', vm, epoch, ...kept })
+      },
       changed: () => {
         this.#deps.observation().publishSoon()
         this.#deps.changed()

@@ -15,6 +15,8 @@ import { Publications } from '../features/images/store/publications.ts'
 import type { Reference } from '../features/images/store/references.ts'
 import { Retention } from '../features/images/store/retention.ts'
 import type { Moves } from '../features/moves/host/moves.ts'
+import { DEFAULT_POOL } from '../../protocols/pools.ts'
+import type { DeletedData } from '../features/deletions/host/deleted-data.ts'
 import type { Points } from '../features/points/host/points.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import type { SiteTraffic } from '../observation/site-traffic.ts'
@@ -48,6 +50,7 @@ type Dependencies = {
     readonly vms: Vms
     readonly moves: Moves
     readonly points: Points
+    readonly deletedData: Pick<DeletedData, 'oldestFirst'>
     references(): Reference[]
     imagesOfVms(isWanted: (vm: VmId) => boolean): Iterable<ImageId>
     outgrown(vm: VmId): readonly ImageId[]
@@ -141,6 +144,7 @@ export class Images {
         counts,
         disks: ports.drivers.disks,
         downloads: this.downloads,
+        storePool: config.storePool ?? DEFAULT_POOL,
         reached: deps.reached,
         changed: deps.changed,
       },
@@ -155,6 +159,7 @@ export class Images {
           jobs,
           vms,
           sparePoints: points,
+          deleted: () => deps.guests().deletedData.oldestFirst(),
           pointUsers: (image) => points.holdings.usersOf(image),
           pointsWith: (image) => points.holdings.describeUsers(image),
           points: () =>

@@ -12,6 +12,7 @@ import type { Grant } from '../../storage/records.ts'
 import { attempt, type Routine, waitFor } from '../base/routine.ts'
 import { areDisksOf, areOutOfReach, type DiskMatch, DISKS_LOST, grownTo } from '../vm/disk-state.ts'
 import { startsEarly } from '../vm/record.ts'
+import { isOfProgram } from '../vm/runtimes.ts'
 import { specOf } from '../vm/spec/stored-spec.ts'
 import type { KeptCopyDetails } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -126,10 +127,21 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
 
   *remove(local, ports) {
     const { vm, grant } = local
-    yield* waitFor((done) => ports.disks.remove(vm, done))
-    yield* endGrant(local, ports)
-    if (grant !== undefined) ports.deps.proposeGone(vm, grant.epoch)
+    // The workload of a driver program has no disks here that could wait for an undelete.
+    const keepsDisks = grant?.keepsDisks === true && !isOfProgram(specOf(grant))
+    if (!keepsDisks) yield* waitFor((done) => ports.disks.remove(vm, done))
+    // The synchronous copy from which the VM was just taken over would end with the VM, so it becomes the disks first.
+    else if (!ports.disks.has(vm) && isFromCopy(grant, ports.deps)) yield* attempt(prepareDisks(local, ports))
+    yield* endGrant(local, ports, keepsDisks)
+    if (grant !== undefined) ports.deps.proposeGone(vm, grant.epoch, keepsDisks)
   },
+}
+
+/** Deletes the disks and the user data of a deleted VM. Their record goes last, so that a crash leaves no files behind. */
+export function* purge(local: LocalVm, { disks, grants, userData }: ActionPorts): Routine {
+  yield* waitFor((done) => disks.remove(local.vm, done))
+  yield* waitFor((done) => userData.remove(local.vm, done))
+  yield* waitFor((done) => grants.forgetKept(local, done))
 }
 
 /**
@@ -307,10 +319,10 @@ export function* prepareCopy(local: LocalVm, ports: ActionPorts, match: DiskMatc
  * Deletes the VM's remaining files, and then its grant, the record that entitles this host to run it. The grant goes
  * last, because after a crash it is the only sign that files are left.
  */
-function* endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts): Routine {
+function* endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts, keepsDisks = false): Routine {
   yield* attempt(waitFor((done) => guests.forget(local.vm, done)))
-  yield* waitFor((done) => userData.remove(local.vm, done))
-  yield* waitFor((done) => grants.delete(local, done))
+  if (!keepsDisks) yield* waitFor((done) => userData.remove(local.vm, done))
+  yield* waitFor((done) => grants.delete(local, keepsDisks, done))
 }
 
 const sourcesOf = (grant: Grant | undefined): DiskState => (grant ? grownTo(grant.disks, specOf(grant)) : [])

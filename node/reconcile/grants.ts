@@ -8,7 +8,7 @@
  * leftovers of a move.
  */
 import { hasImages, imagesOf } from '../../protocols/disk-state.ts'
-import { compareEpochs, printEpoch } from '../../protocols/epoch.ts'
+import { compareEpochs, compareHomes, printEpoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, ok, type Outcome } from '../../protocols/outcome.ts'
 import { key } from '../../storage/keyspace.ts'
@@ -207,7 +207,7 @@ export class Grants {
    * Replaces the grant by a permanent promise not to run it under that epoch. After a restart the log is replayed, and
    * passes through the state in which the VM was placed here: without the promise the VM would be started again.
    */
-  delete(local: LocalVm, done: Done<void>): void {
+  delete(local: LocalVm, keepsDisks: boolean, done: Done<void>): void {
     const { vm, grant } = local
     const ops: Op[] = [{ kind: 'del', key: key('grant', vm) }]
     if (local.moveNote !== undefined) ops.push({ kind: 'del', key: key('move', vm) })
@@ -216,6 +216,8 @@ export class Grants {
       epoch: grant.epoch,
       disks: [],
       ...(grant.deleting && { isDeleted: true }),
+      ...(keepsDisks && { kept: grant, disks: grant.made ? grant.disks : [] }),
+      ...(keepsDisks && grant.origin && { origin: grant.origin.id }),
     }
     if (promise !== undefined)
       ops.push({ kind: 'put', key: key('promise', vm), value: holderPromise.encode(promise) })
@@ -229,6 +231,12 @@ export class Grants {
         })
       done(outcome)
     })
+  }
+
+  /** Records that this host keeps nothing of a deleted VM any more. That counts at once, even if the disk is full. */
+  forgetKept(local: LocalVm, done: Done<void>): void {
+    const { kept: _, ...promise } = local.promise as HolderPromise
+    this.promise(local, promise, done)
   }
 
   #writeAlone({ vm }: LocalVm, ops: readonly Op[], done: Done<void>): void {
@@ -246,7 +254,13 @@ const isOfNewEpoch = ({ grant: held }: LocalVm, grant: Grant): boolean =>
 
 /**
  * Whether the disks that were made under the present grant are also those of the next grant. A new epoch alone does not
- * change a VM's disks, but a restore or a move does.
+ * change a VM's disks, but a restore or a move does. An undeleted VM has had the disks of its deletion, so it never
+ * starts on new disks if its host has given the old ones up.
  */
-const hadDisks = ({ grant: held }: LocalVm, next: Grant): boolean =>
-  held?.made === true && areDisksOf(next, imagesOf(held.disks), held.origin?.id)
+function hadDisks({ grant: held, promise }: LocalVm, next: Grant): boolean {
+  if (held !== undefined) return held.made === true && areDisksOf(next, imagesOf(held.disks), held.origin?.id)
+  if (promise?.isDeleted !== true || promise.disks.length === 0) return false
+  return (
+    compareHomes(promise.epoch, next.epoch) === 0 && areDisksOf(next, imagesOf(promise.disks), promise.origin)
+  )
+}

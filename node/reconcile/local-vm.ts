@@ -154,8 +154,13 @@ export function keeping(local: LocalVm, { began: _began, rest: _rest, ...grant }
  * Returns the spec that applies to the VM on this host. A running guest's spec comes first, because a guest stays with
  * the driver that started it, even if its grant changes.
  */
-export const storedSpecOf = ({ grant, incoming, machine }: LocalVm): { readonly spec: string } | undefined =>
-  hasSpec(machine) ? machine : (grant ?? incoming)
+export const storedSpecOf = ({
+  grant,
+  incoming,
+  machine,
+  promise,
+}: LocalVm): { readonly spec: string } | undefined =>
+  hasSpec(machine) ? machine : (grant ?? incoming ?? promise?.kept)
 
 export const hasSpec = (machine: Machine | undefined): machine is Machine & { spec: string } =>
   machine?.spec !== undefined
@@ -175,6 +180,10 @@ export const named = ({ vm, grant, machine }: LocalVm): { vm: VmId; name: string
  */
 export const hasGivenUp = ({ promise }: LocalVm, epoch: Epoch): boolean =>
   promise !== undefined && promise.m === undefined && compareEpochs(promise.epoch, epoch) >= 0
+
+/** Returns the last grant of a deleted VM whose disks this host keeps. A VM that has come back has no such disks. */
+export const keptGrant = ({ arrival, grant, promise }: LocalVm): Grant | undefined =>
+  grant === undefined && arrival === undefined ? promise?.kept : undefined
 
 /**
  * Returns the move for which this host has promised not to run the VM again. Until that move is known to be cancelled,

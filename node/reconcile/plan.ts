@@ -88,7 +88,7 @@ export type Operation = {
     | 'start'
     /** Resumes a guest whose memory is held here after a move. */
     | 'wake'
-    /** Deletes the VM's disks and its grant. */
+    /** Deletes the VM's grant, and its disks unless the deletion can be undone. */
     | 'remove'
     /** Deletes the leftovers of a cancelled move. */
     | 'clear'

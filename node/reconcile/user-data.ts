@@ -14,13 +14,13 @@ export type UserDataDependencies = {
   readonly agreement: Agreement
   readonly clock: Clock
   readonly userData: UserDataFiles
-  readonly vms: Pick<Vms, 'grantOf'>
+  readonly vms: Pick<Vms, 'grantOf' | 'promiseOf'>
 }
 
 /** Deletes old user data files that belong to no VM. Called once the guests of this host are known. */
 export function deleteUnusedUserData({ agreement, clock, userData, vms }: UserDataDependencies): void {
   for (const { vm, atMs } of userData.found) {
-    const isUsed = vms.grantOf(vm) !== undefined || agreement.site.state.vms[vm] !== undefined
+    const isUsed = (vms.grantOf(vm) ?? vms.promiseOf(vm)?.kept ?? agreement.site.state.vms[vm]) !== undefined
     if (!isUsed && elapsedMs(atMs, clock.wallMs()) > UNUSED_MS) userData.remove(vm, () => {})
   }
 }

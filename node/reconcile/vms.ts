@@ -36,12 +36,14 @@ import {
   makeDisks,
   POWER_OFF_MS,
   prepareCopy,
+  purge,
 } from './actions.ts'
 import { Grants, recover } from './grants.ts'
 import { noteChange, noteExit, noteFailure, noteFound, noteLoopback } from './guest-events.ts'
 import { GuestSearch } from './guest-search.ts'
 import {
   hasGivenUp,
+  keptGrant,
   type LocalVm,
   named,
   newLocalVm,
@@ -256,6 +258,26 @@ export class Vms {
 
   grants(): Grant[] {
     return [...this.#vms.values()].flatMap(({ grant }) => grant ?? [])
+  }
+
+  /** Returns the last grants of the deleted VMs whose disks this host keeps for an undelete. */
+  deleted(): Grant[] {
+    return [...this.#vms.values()].flatMap((local) => keptGrant(local) ?? [])
+  }
+
+  /** Deletes the disks that this host keeps of a deleted VM. Nothing else works on the VM meanwhile. */
+  purge(vm: VmId, done: Done<void>): void {
+    const local = this.#local(vm)
+    if (keptGrant(local) === undefined) return done(ok(undefined))
+    const isAway = lookUpDisks(this.#ports.disks, vm) === 'unknown'
+    const work = this.#grants.isWriting(vm) ? 'its next grant' : this.#busyWith(local)
+    const busy = isAway ? 'a disk that is not mounted' : (this.#deps.blocked() ?? work)
+    if (busy !== undefined) return done(failed({ code: 'BUSY', vm, by: busy }))
+    local.operation = 'remove'
+    this.#runner.run(purge(local, this.#actionPorts), (outcome) => {
+      local.operation = undefined
+      done(outcome)
+    })
   }
 
   /** Returns the VMs whose guests this host has started by itself, after it had found them off at its own start. */
@@ -637,8 +659,9 @@ export class Vms {
     const { id, epoch } = record
     const local = this.#local(id)
     const isGone = record.deleting && local.grant === undefined && local.machine === undefined
-    if (isGone && hasGivenUp(local, epoch) && lookUpDisks(this.#ports.disks, id) === 'absent')
-      this.#deps.proposeGone(id, epoch)
+    const keepsDisks = keptGrant(local) !== undefined
+    if (isGone && hasGivenUp(local, epoch) && (keepsDisks || lookUpDisks(this.#ports.disks, id) === 'absent'))
+      this.#deps.proposeGone(id, epoch, keepsDisks)
     if (this.#isAheadOfLog(local)) return
     const wish = openWish(local.grant, record)
     if (wish !== undefined) return this.#deps.proposeWish(id, wish)

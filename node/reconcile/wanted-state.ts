@@ -29,7 +29,7 @@ import { because, type Reason } from '../../protocols/causes.ts'
 /** The options of a snapshot. A snapshot with an `id` is made only once. A snapshot without `keepMs` never expires. */
 export type SnapshotTerms = { readonly description: string; readonly id?: string; readonly keepMs?: number }
 
-type RecordPosition = LogPosition & Pick<Grant, 'askedMs' | 'membership' | 'version'>
+type RecordPosition = LogPosition & Pick<Grant, 'askedMs' | 'keepsDisks' | 'membership' | 'version'>
 
 /** What reconciliation needs of the rest of the peer (node/parts/guests.ts). */
 export type Dependencies = {
@@ -127,8 +127,8 @@ export type Dependencies = {
    */
   proposeStopped(vm: VmId): void
   proposeWish(vm: VmId, wish: Wish): void
-  /** Reports to the site's log that this host has no guest or disks of a deleted VM any more, and no grant to run it. */
-  proposeGone(vm: VmId, epoch: Epoch): void
+  /** Reports to the site's log that this host has no guest of a deleted VM any more, and no grant to run it. */
+  proposeGone(vm: VmId, epoch: Epoch, keepsDisks: boolean): void
   changed(): void
 }
 
@@ -180,6 +180,7 @@ const sameGrant = (a: Grant, b: Grant): boolean =>
   compareEpochs(a.epoch, b.epoch) === 0 &&
   a.disks.length === b.disks.length &&
   a.deleting === b.deleting &&
+  a.keepsDisks === b.keepsDisks &&
   a.wish?.atMs === b.wish?.atMs &&
   a.membership === b.membership &&
   isDeepStrictEqual(a.lease, b.lease) &&

@@ -43,6 +43,7 @@ import { PROJECT_OPERATIONS } from './operations/projects.ts'
 import { FLEET_SITE_OPERATIONS } from './operations/fleet-sites.ts'
 import { SECRET_OPERATIONS } from './operations/secrets.ts'
 import { QUEUE_OPERATIONS } from './operations/queue.ts'
+import { DELETION_OPERATIONS } from './operations/deletions.ts'
 import { VOLUME_OPERATIONS } from './operations/volumes.ts'
 import { DEVICE_OPERATIONS } from './operations/devices.ts'
 
@@ -55,6 +56,7 @@ const rows = {
   ...SIGNERS,
   ...PROJECT_OPERATIONS,
   ...VOLUME_OPERATIONS,
+  ...DELETION_OPERATIONS,
   ...VMS,
   ...VM_POWER,
   ...VM_MACHINE,

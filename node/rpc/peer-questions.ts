@@ -52,6 +52,7 @@ import { PROJECT_QUESTIONS } from './operations/projects.ts'
 import { FLEET_SITE_QUESTIONS } from './operations/fleet-sites.ts'
 import { SECRET_QUESTIONS } from './operations/secrets.ts'
 import { QUEUE_QUESTIONS } from './operations/queue.ts'
+import { DELETION_QUESTIONS } from './operations/deletions.ts'
 import { VOLUME_QUESTIONS } from './operations/volumes.ts'
 import { DEVICE_QUESTIONS } from './operations/devices.ts'
 import { SPARE_QUESTIONS } from './operations/spares.ts'
@@ -110,6 +111,7 @@ export const PEER_QUESTIONS = {
   ...POINT_QUESTIONS,
   ...PROJECT_QUESTIONS,
   ...VOLUME_QUESTIONS,
+  ...DELETION_QUESTIONS,
   ...REPLICA_QUESTIONS,
   ...SECRET_QUESTIONS,
   ...QUEUE_QUESTIONS,

@@ -7,7 +7,7 @@
  *   only in the recovered log             the log's value
  *   in both                               the log's value, but the host's disks, because the host has their data
  *
- * Invariants: the result's version has all changes of both records. A deletion is never taken back.
+ * Invariants: the result's version has all changes of both records. Only an undelete takes a deletion back.
  */
 import { compareEpochs, compareHomes, type Epoch } from '../../protocols/epoch.ts'
 import { SPEC_BYTES_MAX } from '../../protocols/limits.ts'
@@ -41,12 +41,13 @@ export function mergeRecords(held: WholeRecord, logged: WholeRecord | undefined)
   for (const part of partsAhead(logged.version, held.version)) if (part !== 'disks') lost.delete(part)
   // A fleet's record of the VM describes its disks, so it goes with them.
   if (lost.has('disks') && held.membership && logged.membership) lost.add('membership')
+  const isDeleting = held.deleting || (logged.deleting && !lost.has('deleting'))
   return {
     ...withParts(logged, held, lost),
     spec: mergeSpecs(held.spec, logged.spec, lost),
     epoch: held.epoch,
     version: joinVersions(held.version, logged.version),
-    ...((held.deleting || logged.deleting) && { deleting: true, wanted: 'stopped' }),
+    ...(isDeleting && { deleting: true, wanted: 'stopped' }),
   }
 }
 

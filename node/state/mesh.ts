@@ -22,6 +22,7 @@ import {
   SITE_RIGHTS,
   UNATTENDED,
   VIEWER_TOKENS,
+  PROTECTED_SITES,
   WAYS_BACK,
 } from '../../protocols/features.ts'
 import { name, type PeerId, peerId, siteId, siteIdOfVm, ulid, type VmId, vmId } from '../../protocols/ids.ts'
@@ -266,6 +267,8 @@ const stateShape = record({
        * site's `vm-raise`). It is also set after an automatic takeover, of which the old home has not heard either.
        */
       unsafe: optional(boolean),
+      /** Whether the home has purged the VM, so that the hosts of its former homes delete what they have kept of it. */
+      isPurged: since(PROTECTED_SITES, optional(boolean)),
     }),
     2 ** 20,
   ),

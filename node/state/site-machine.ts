@@ -5,6 +5,7 @@ import { type CommandOf, machineOf } from './commands.ts'
 import { isRemoved } from './mesh.ts'
 import { forbidden, type Proposal } from './access/proposers.ts'
 import { ARRIVALS } from './site-commands/arrivals.ts'
+import { DELETIONS } from './site-commands/deletions.ts'
 import { HOSTS } from './site-commands/hosts.ts'
 import { IMAGES } from './site-commands/images.ts'
 import { MOVES } from './site-commands/moves.ts'
@@ -32,6 +33,8 @@ const rows = {
   'vm-want': queueable(VMS['vm-want']),
   'vm-spec': queueable(VMS['vm-spec']),
   'vm-delete': queueable(VMS['vm-delete']),
+  ...DELETIONS,
+  'vm-undelete': takingAddresses(DELETIONS['vm-undelete']),
   ...QUEUE_VERDICTS,
   ...MOVES,
   ...ARRIVALS,

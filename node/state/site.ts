@@ -28,6 +28,7 @@ import {
 } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
+  DELETED_MAX,
   FAILED_MOVES_KEPT,
   IMAGE_BYTES_MAX,
   IMAGE_VERSIONS_MAX,
@@ -187,8 +188,33 @@ const vmShape = record(
     version: since(OWNED_FACTS, optional(recordVersion)),
     /** The terms of the lease under which another site may take the VM over. They outlast a change of the VM's host. */
     lease: since(SITE_FAILOVER, optional(siteLease)),
+    /** The terms of a deletion in progress. `spec` still names the volumes that the host releases meanwhile. */
+    deletion: since(PROTECTED_SITES, optional(record({ spec, isPurge: boolean }))),
   }),
 )
+/** The last record of a VM that can be undeleted (deletions.ts). `atMs` is for people, because clocks jump. */
+const deletedVmShape = record(
+  withVmRecord({
+    id: vmId,
+    spec,
+    disks,
+    host: peerId,
+    epoch,
+    origin: optional(origin),
+    version: optional(recordVersion),
+    atMs: agreedMs,
+  }),
+)
+/** Identifies the deletion of a volume, whose name may be deleted again and again. */
+export const volumeDeletionFields = { id: ulid, atMs: agreedMs }
+const deletedVolumeShape = record({ ...volumeDeletionFields, volume: volumeRecord })
+const tombstoneShape = record({
+  vm: vmId,
+  epoch,
+  name: since(FORCED_DELETIONS, optional(name)),
+  /** Whether all hosts are to delete the disks and the snapshots that they have of the VM. */
+  isPurged: since(PROTECTED_SITES, optional(boolean)),
+})
 export const reservationFields = {
   m: ulid,
   vm: vmId,
@@ -218,13 +244,11 @@ const stateShape = record({
   reservations: dictionary(reservationShape, SITE_VMS_MAX),
   recovery,
   /**
-   * The VMs that were deleted here, the oldest first. None of them may return. `name` is set for a VM that was deleted
-   * by force, without its host. That tombstone's epoch is higher than the epoch under which the host may run the VM, so
-   * the host stops the VM when it returns.
+   * The VMs that were deleted here, the oldest first. None of them returns under its epoch. `name` is set for a VM that
+   * was deleted by force, without its host. That tombstone's epoch is higher than the epoch under which the host may run
+   * the VM, so the host stops the VM when it returns.
    */
-  tombstones: optional(
-    list(record({ vm: vmId, epoch, name: since(FORCED_DELETIONS, optional(name)) }), TOMBSTONES_MAX),
-  ),
+  tombstones: optional(list(tombstoneShape, TOMBSTONES_MAX)),
   /** Peers of other sites that follow this log; they are not members. */
   copies: optional(list(peerId, COPIES)),
   /** A peer of another site that votes here while the site has too few voters of its own. */
@@ -267,9 +291,15 @@ const stateShape = record({
   withdrawn: since(OWNED_FACTS, optional(list(ulid, WITHDRAWALS_KEPT))),
   owner: since(PROTECTED_SITES, optional(owner)),
   restore: since(PROTECTED_SITES, optional(restoreState)),
+  /** The VMs and the volumes that can be undeleted, the oldest first. */
+  deletedVms: since(PROTECTED_SITES, optional(list(deletedVmShape, DELETED_MAX))),
+  deletedVolumes: since(PROTECTED_SITES, optional(list(deletedVolumeShape, DELETED_MAX))),
 })
 
 export type SiteVm = Of<typeof vmShape>
+export type DeletedVm = Of<typeof deletedVmShape>
+export type DeletedVolume = Of<typeof deletedVolumeShape>
+export type Tombstone = Of<typeof tombstoneShape>
 export type SiteImage = Of<typeof imageShape>
 export type SiteState = Of<typeof stateShape>
 export const siteState = codec('site state', stateShape, STATE_BYTES_MAX)
@@ -285,10 +315,10 @@ export const isWitness = (
 ): boolean => capacity?.cpus === 0 && capacity.memoryMiB === 0
 
 /** An index of the tombstones, because each host looks up all its VMs every second. */
-const epochsByVm = derived(
-  (all: NonNullable<SiteState['tombstones']>) => new Map(all.map((each) => [each.vm, each.epoch])),
-)
+const tombstonesByVm = derived((all: Tombstone[]) => new Map(all.map((each) => [each.vm, each])))
+
+export const tombstoneOf = ({ tombstones }: SiteState, vm: string): Tombstone | undefined =>
+  tombstones && tombstonesByVm(tombstones).get(vm)
 
 /** Returns the epoch under which a VM was deleted at this site, if it was. */
-export const deletedUnder = ({ tombstones }: SiteState, vm: string): Epoch | undefined =>
-  tombstones && epochsByVm(tombstones).get(vm)
+export const deletedUnder = (state: SiteState, vm: string): Epoch | undefined => tombstoneOf(state, vm)?.epoch

@@ -1,7 +1,7 @@
 /** The record of a volume while it is not a disk of a VM (volumes.ts). */
 import { diskImage } from '../../protocols/disk-state.ts'
 import { epoch } from '../../protocols/epoch.ts'
-import { LAST_COPIES } from '../../protocols/features.ts'
+import { LAST_COPIES, PROTECTED_SITES } from '../../protocols/features.ts'
 import { name, peerId, vmId } from '../../protocols/ids.ts'
 import { IMAGE_BYTES_MAX } from '../../protocols/limits.ts'
 import { boolean, integer, type Of, optional, record, since, text } from '../../protocols/shape.ts'
@@ -27,5 +27,7 @@ export const volumeRecord = record({
    * place of `host`.
    */
   standby: since(LAST_COPIES, optional(peerId)),
+  /** The VM whose deletion has freed the volume. No other VM has held it since, so an undelete of that VM takes it back. */
+  freedBy: since(PROTECTED_SITES, optional(vmId)),
 })
 export type VolumeRecord = Of<typeof volumeRecord>

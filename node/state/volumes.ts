@@ -12,6 +12,7 @@
  *
  * Invariants: at most one VM of a site has a volume of a given name, and a record of that name is the same volume. A
  * host deletes no disk that has a volume's name. A name leaves the site only with its holder, or by `volume-delete`.
+ * The record of a deleted volume waits in `deletedVolumes`, where it holds no name, until it is undeleted or purged.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { TRANSITIONS } from '../../protocols/features.ts'

@@ -88,6 +88,12 @@ export const VM_ERRORS = {
     exit: 4,
     say: (f) => `${f.vm} is ${f.state}; it cannot be ${f.wanted}`,
   }),
+  VM_LOCKED: row<{ vm: string }>({
+    retry: false,
+    exit: 4,
+    say: (f) => `${f.vm} is locked against deletion`,
+    next: (f) => `godwit vm set ${f.vm} --no-deletion-lock, and then the same command`,
+  }),
   HYPERVISOR: row<{ vm: string; why: string; cause?: Cause }>({
     retry: true,
     exit: 1,

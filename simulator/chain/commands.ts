@@ -216,7 +216,7 @@ export const ON_A_VM: readonly Row[] = [
     0.5,
     (d) => withOne(d, placesOf(d), (path) => `backup drill ${path} ${d.vm.address} --check selftest --plain`),
   ],
-  [1, (d) => `vm delete ${d.name} --yes`],
+  [1, (d) => `vm delete ${d.name} ${maybe(d, '--purge')} --yes`],
   [1, (d) => `peer drain ${d.vm.host.terms.name} ${maybe(d, '--move-vms', 0.8)}`],
   [
     4,
@@ -236,7 +236,7 @@ export const ON_A_LOST_VM: readonly Row[] = [
   [5, (d) => `vm failover ${d.vm.address} --force --yes ${maybe(d, '--early', 0.5)}`],
   [1.5, (d) => hasRoom(d) && `vm failover ${d.vm.address} --as ${d.dice.pick(NAMES)} --yes`],
   [1, (d) => `vm failover --host ${d.vm.site}/${d.vm.host.terms.name} --force --yes`],
-  [2, (d) => `vm delete ${d.vm.address} ${maybe(d, '--force', 0.7)} --yes`],
+  [2, (d) => `vm delete ${d.vm.address} ${maybe(d, '--force', 0.7)} ${maybe(d, '--purge')} --yes`],
   [2, (d) => withOne(d, placesOf(d), (path) => `vm restore ${d.vm.address} --from ${path} --plain --yes`)],
   [2, (d) => `vm set ${d.vm.address} --cpus ${1 + d.dice.below(4)} --queue --expires 2m`],
   [
@@ -250,6 +250,9 @@ export const ON_A_LOST_VM: readonly Row[] = [
 export const ON_A_DELETED_VM: readonly Row[] = [
   [2, (d) => withOne(d, placesOf(d), (path) => `backup restore ${path} ${d.vm.address} --plain --yes`)],
   [1, (d) => creation(d, d.vm.site, d.dice.pick(NAMES))],
+  [3, (d) => `vm undelete ${d.name}`],
+  [0.5, (d) => `vm purge ${d.name} --yes`],
+  [1, (d) => pointsOf(d).length > 0 && `vm restore ${d.name} --at ${timeAgo(d, 0)} --yes`],
 ]
 
 const drained = (desk: Desk): string[] =>
@@ -312,7 +315,24 @@ export const ON_THE_MESH: readonly Row[] = [
   [2, (d) => revision(d, ['system-1', 'system-2', 'system-3', 'broken'])],
   [1.5, (d) => `fleet ${d.dice.pick(['pause', 'resume', 'resume', 'rollback --yes'])} ${FLEET}`],
   [1, (d) => `volume create ${d.vm.site}/${d.fresh('v')} --size 1MiB ${maybe(d, '--image base', 0.7)}`],
-  [1.5, (d) => withOne(d, freeAt(d.shops, d.vm.site), (name) => `volume delete ${d.vm.site}/${name} --yes`)],
+  [
+    1.5,
+    (d) =>
+      withOne(
+        d,
+        freeAt(d.shops, d.vm.site),
+        (name) => `volume delete ${d.vm.site}/${name} ${maybe(d, '--purge')} --yes`,
+      ),
+  ],
+  [
+    3,
+    (d) =>
+      withOne(d, d.shops.stateOf(d.vm.site)?.deletedVolumes ?? [], ({ volume: { name } }) =>
+        d.dice.chance(0.7)
+          ? `volume undelete ${d.vm.site}/${name}`
+          : `volume purge ${d.vm.site}/${name} --yes`,
+      ),
+  ],
   [0.5, (d) => `backup restore ${place(d)} --all --plain --yes`],
   [1, () => 'image prune --yes'],
   [1, (d) => withOne(d, d.at.disks.keptCopies(), ({ name }) => `image kept ${name} --delete --yes`)],
@@ -421,5 +441,22 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'site protect --backup /vault --off --yes',
     'volume delete album --yes',
     'volume restore album --from /vault --plain',
+  ],
+  [
+    'vm create vault --image base --deletion-lock',
+    'vm delete vault --yes',
+    'vm set vault --no-deletion-lock',
+    'vm delete vault --yes',
+    'vm undelete vault',
+    'vm start vault',
+    'vm delete vault --yes',
+    'vm purge vault --yes',
+  ],
+  [
+    'volume create attic --size 1MiB --image base',
+    'volume delete attic --yes',
+    'volume undelete attic',
+    'volume delete attic --yes',
+    'volume purge attic --yes',
   ],
 ]

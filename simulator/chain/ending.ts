@@ -20,13 +20,14 @@ import type { Chain } from './chain.ts'
 import { nameOf } from './checkers/data.ts'
 import { type Ailment, ailmentsOf, canBeArmed, names, UNNAMED_MS } from './checkers/health.ts'
 import { checkRecovered, findNewestLog } from './checkers/logs.ts'
+import { purgedLeftovers } from './checkers/purges.ts'
 import { tryArmed } from './claims/armed.ts'
 import { tryClaims } from './claims/claims.ts'
 import { recoverLog, SLOWNESS } from './faults.ts'
 import { loseHomelab } from './homelab.ts'
 import { burnOffice, moveOffice } from './office.ts'
 import { commandOf, officeOf, POLL_MS, takes, until } from './operator.ts'
-import { type Line, piped } from './script.ts'
+import { type Line, lineOf, piped } from './script.ts'
 import { checkStrangers, loseOffice } from './trust.ts'
 import { OFFICE, type Vm } from './shops.ts'
 import { endUpgrades } from './upgrades.ts'
@@ -37,6 +38,8 @@ const CALM_MS = 25_000
 const ADVICE_MS = { each: 20_000, all: 120_000 }
 const CATCH_UP_MS = 90_000
 const READ_MS = 90_000
+/** The time in which every host hears of a purge, and deletes what it has of the VM. */
+const PURGE_MS = 60_000
 /** The seeds with limited shops, which are the even seeds, end with these plots in turn. */
 const OFFICE_PLOTS = [loseOffice, burnOffice, moveOffice, loseHomelab]
 const SLOW_SHARE = 0.3
@@ -65,6 +68,8 @@ export async function ending(chain: Chain): Promise<void> {
   // A host that has joined in place of a dead one has begun its own upgrade.
   await endUpgrades(chain)
   await checkCaughtUp(chain)
+  await until(chain, PURGE_MS, () => purgedLeftovers(shops).length === 0)
+  for (const finding of purgedLeftovers(shops)) chain.flag(...finding)
   chain.end()
   checkStrangers(chain)
   if (chain.findings.length > 0) return recordLists(chain)
@@ -427,5 +432,9 @@ function explained({ vm: { host, id }, what }: Ailment): string {
 }
 
 async function type(chain: Chain, at: SimHost, line: Line | string): Promise<void> {
+  const [, verb, name = ''] = (typeof line === 'string' ? lineOf(line) : line).words
+  // The refusal of a locked VM's deletion names this command.
+  if (verb === 'delete' && chain.shops.vmAt(name)?.spec.deletionLock)
+    await type(chain, at, `vm set ${name} --no-deletion-lock`)
   await Promise.race([chain.type(at, line), chain.terminals.sleep(ADVICE_MS.each)])
 }

@@ -89,6 +89,7 @@ const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>>
   'no-barred': () => ({ sets: { barred: '' } }),
   expendable: () => ({ sets: { expendable: 'true' } }),
   'no-expendable': () => ({ sets: { expendable: '' } }),
+  'no-deletion-lock': () => ({ sets: { deletionLock: '' } }),
   policy: (policy) => ({ sets: { policy } }),
   tag: (tag) => ({ sets: { [`tag ${tag}`]: 'yes' }, touches: /^tag / }),
   forward: () => ({ touches: /^nics/ }),
@@ -160,6 +161,13 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
     // After a forced deletion, the VM's volumes continue from the standby's copy, which may be older.
     goesBack: flag('force') !== undefined,
   }),
+  'vm undelete': ({ rest }) => ({
+    about: rest,
+    sets: { exists: 'yes', wanted: 'stopped' },
+    // The VM takes back the volumes that its deletion has freed, and loses the devices that another VM holds.
+    touches: /^(disks|volume |devices)/,
+  }),
+  'vm purge': ({ rest }) => ({ about: rest, destroys: /^(disk|snapshot|history)/ }),
   'vm snapshot create': ({ rest }) => ({ about: rest[0]?.split(',') ?? [] }),
   'vm snapshot restore': (args) => restore(first(args), args),
   'vm snapshot delete': (args) => ({
@@ -214,6 +222,7 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
           destroys: /^disk/,
         },
   'volume delete': ({ rest }) => ({ about: () => true, destroys: new RegExp(`^volume (.*/)?${rest[0]}$`) }),
+  'volume undelete': () => ({ about: [] }),
   'peer drain': ({ flag, rest }) => ({
     about: flag('move-back') === undefined ? hostNamed(rest[0]) : () => true,
     touches: /^host/,

@@ -32,14 +32,14 @@ const REFUSALS = new Set([2, 3, 8])
  * unknown outcome has the same status.
  */
 const REFUSING_CODES =
-  /^(FAILOVER_NO_MAJORITY|HOST_ALIVE|HOST_SILENT|SITE_ALIVE|SITE_JUST_SILENT|TWIN_RUNS|VM_UNKNOWN|VOLUME_REFUSED|VOLUME_STRANDED|NAME_TAKEN)$/
+  /^(FAILOVER_NO_MAJORITY|HOST_ALIVE|HOST_SILENT|SITE_ALIVE|SITE_JUST_SILENT|TWIN_RUNS|VM_LOCKED|VM_UNKNOWN|VOLUME_REFUSED|VOLUME_STRANDED|NAME_TAKEN)$/
 
 /**
  * Matches the commands in which a bare name means only a VM of the site where they are typed. What such a command does to
  * a namesake is explained by no command, so the checkers flag it.
  */
 export const OWN_SITE_ONLY =
-  /^vm (delete|stop|restart|reset|restore|protect|snapshot (delete|restore)|replica delete)\b/
+  /^vm (delete|undelete|purge|stop|restart|reset|restore|protect|snapshot (delete|restore)|replica delete)\b/
 
 /** The time from the commit of an automatic takeover until the new site's log has the VM. */
 const TAKEOVER_MS = 10_000
@@ -119,11 +119,27 @@ export class Orders {
     return [...this.#known.values()]
   }
 
-  mayDestroy(vm: string, what: string): boolean {
+  /** @param isKept Whether the VM's host still keeps the deleted VM, whose deletion has then destroyed nothing. */
+  mayDestroy(vm: string, what: string, isKept = false): boolean {
     const orders = what.startsWith('volume ')
       ? this.all.filter(({ end }) => end !== 'refused')
       : this.about(vm)
-    return orders.some(({ destroys }) => destroys?.test(what) === true)
+    return orders.some((order) => order.destroys?.test(what) === true && !this.#isUndone(order, vm, isKept))
+  }
+
+  /** Whether a command is a deletion that excuses no loss, because its VM or volume is back or can still come back. */
+  #isUndone({ command, endedMs, flag, rest }: Order, vm: string, isKept: boolean): boolean {
+    if (command === 'volume delete')
+      return this.all.some(
+        (other) =>
+          other.command === 'volume undelete' &&
+          other.end === 'done' &&
+          other.rest[0] === rest[0] &&
+          other.typedMs > endedMs,
+      )
+    if (command !== 'vm delete' || (flag('purge') ?? flag('force')) !== undefined) return false
+    const isBack = this.#shops.vms().get(vm)?.record.deleting === false
+    return isKept || (isBack && this.about(vm).some((other) => other.command === 'vm undelete'))
   }
 
   /**

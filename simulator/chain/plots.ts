@@ -248,7 +248,21 @@ const UPSETS: Readonly<Record<string, Upset>> = {
   },
   'deletion without its host': {
     after: ['copy'],
-    act: lose(['death', 'death', 'power-cut'], ({ name }) => `vm delete ${name} --force --yes`),
+    act: lose(
+      ['death', 'death', 'power-cut'],
+      ({ dice, name }) => `vm delete ${name} --force ${dice.pick(['', '--purge'])} --yes`,
+    ),
+  },
+  'deletion, and undelete': {
+    after: ['snapshot', 'far-replica', 'armed'],
+    async act({ dice, name, strike, type, vm, wait }) {
+      const { host } = vm()
+      await type(`vm delete ${name} --yes`)
+      if (dice.chance(0.5)) strike(host, 'power-cut', 5_000)
+      await wait(dice.pick([0, LOST_MS]))
+      await type(`vm undelete ${name}`)
+      await type(`vm start ${name}`)
+    },
   },
   'recovery of its site': {
     after: ['far-replica'],

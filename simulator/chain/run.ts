@@ -16,6 +16,7 @@
  *     data of another
  *   last copy                 data goes only by a command that says so, or with a dead host that alone had it
  *   lost point                a host has every chunk of the points that it lists, and drops no point early
+ *   not purged                in the end no host has disks or snapshots of a purged VM, unless a lost volume needs them
  *   log is stuck              in the end every log accepts a write, and hosts without a metered line catch up
  *   unasked change,           a command changes only what it names, and after exit status 0 it has happened
  *     false success

@@ -65,13 +65,13 @@ test.serial('SIGTERM drains in time and leaves the guest running', async (t) => 
   t.is((await vmNamed(mesh, crane, 'counter'))?.state, 'running')
 })
 
-test.serial('a deleted VM leaves no process and no file', async (t) => {
+test.serial('a purged VM leaves no process and no file', async (t) => {
   const asked = await mesh.godwit(crane, ['vm', 'delete', 'counter'])
   t.is(asked.code, 2)
   t.regex(asked.err, /--yes/)
   t.is((await guestsOn(crane)).length, 1)
 
-  must(await mesh.godwit(crane, ['vm', 'delete', 'counter', '--yes']))
+  must(await mesh.godwit(crane, ['vm', 'delete', 'counter', '--purge', '--yes']))
   await until('the VM to be gone', async () => (await vmNamed(mesh, crane, 'counter')) === undefined)
   t.deepEqual(await guestsOn(crane), [])
   t.deepEqual(names(join(crane.folder, 'disks', 'vms')), [])

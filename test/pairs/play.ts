@@ -1,6 +1,6 @@
 /**
  * Plays the cases of one action on a stage. After each step the exit status must be the right one, the whole VM must be what the step
- * says, and `vm show` must say the same at the place of the case. At the end the VM is deleted, and no host has anything of it.
+ * says, and `vm show` must say the same at the place of the case. At the end the VM is purged, and no host has anything of it.
  */
 import type { GroupView } from '../../node/rpc/views.ts'
 import { type Case, neighbourName, PLAIN, specWith, traitOf } from './cases.ts'
@@ -165,6 +165,7 @@ class Play {
         'vm',
         'delete',
         id,
+        '--purge',
         '--yes',
       ])
       if (ran.code !== 0) throw new Error('it is not deleted')

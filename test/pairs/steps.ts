@@ -100,6 +100,15 @@ export const kill: Step = {
     ...(before.spec.os === 'windows' && { count: now.count }),
   }),
 }
+/** A deletion ends the guest as a kill does. */
+export const deleteAndUndelete: Step = {
+  ...kill,
+  name: 'vm delete, vm undelete',
+  async run({ before, type }) {
+    const ran = await type('vm', 'delete', fullName(before), '--yes')
+    return ran.code === 0 ? type('vm', 'undelete', fullName(before)) : ran
+  },
+}
 export const start: Step = { ...command('start'), after: started }
 export const restart: Step = { ...command('restart'), after: booted }
 export const resume: Step = { ...command('resume'), fails: isOff, after: resumed }

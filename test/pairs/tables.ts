@@ -124,6 +124,9 @@ export const ACTIONS: Readonly<Record<string, Action>> = {
     steps: [step.setMemory, step.set(['--no-autostart'], { autostart: false }), step.restart],
   },
   'snapshot, set, and restore': { steps: [step.snapshot, step.setMemory, step.restore] },
+  'snapshot, delete, undelete, and restore': {
+    steps: [step.snapshot, step.setMemory, step.deleteAndUndelete, step.start, step.restore],
+  },
   protect: { steps: [step.protect] },
   rebalance: { isAlone: true, steps: [step.rebalance] },
   rename: { steps: [step.rename] },

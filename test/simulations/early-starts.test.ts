@@ -124,7 +124,7 @@ test.serial(
 )
 
 test.serial(
-  'another VM on the same image waits for all of it, and a deleted VM ends its download',
+  'another VM on the same image waits for all of it, and a purged VM ends its download',
   async (t) => {
     const shops = new Early(t)
     await shops.play(async () => {
@@ -133,7 +133,7 @@ test.serial(
       await shops.type('vm create plain --image large --site shop --detach')
       await shops.terminals.sleep(20_000)
       t.is((await shops.shown('plain'))['state'], 'fetching')
-      for (const name of ['web', 'plain']) await shops.type(`vm delete shop/${name} --yes`)
+      for (const name of ['web', 'plain']) await shops.type(`vm delete shop/${name} --purge --yes`)
       await shops.until('the download ends', () => !retention.incomplete.has(IMAGE), 10_000)
       await shops.until('the office lets go', () => shops.holds().length === 0)
     })

@@ -42,7 +42,7 @@ test('user data moves with its VM, and is deleted with it', (t) => {
     ok: false,
     failure: { code: 'FORBIDDEN' },
   })
-  mesh.value('aa-1', 'vm.delete', { name: 'web' })
+  mesh.value('aa-1', 'vm.delete', { name: 'web', purge: true })
   mesh.until('nobody keeps it', () => holders(mesh).length === 0)
 })
 

@@ -13,10 +13,13 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Routine } from '../../base/routine.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { Answer, Params, RequestName } from '../../rpc/operations.ts'
-import { IMAGE_ID } from '../../rpc/operations/row.ts'
+import type { DeletedKind } from '../../rpc/operations/deletions.ts'
+import { IMAGE_ID, VM_ID } from '../../rpc/operations/row.ts'
 import { fleetNamed } from '../../state/fleets/mesh-fleets.ts'
 import { covers } from '../../state/access/rights.ts'
-import { findSite } from '../../toolkit/ask-site.ts'
+import { refuse } from '../../../protocols/outcome.ts'
+import { homeNameOf } from '../../toolkit/lookup.ts'
+import { askSite, findSite } from '../../toolkit/ask-site.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { siteRule as ruleOfSite } from '../../vm/protection/site-rule.ts'
 import { ownQueue, queued } from './queue-checks.ts'
@@ -128,6 +131,24 @@ function* volume(request: Request<Params<'volume.show'>>): Routine {
   demand(request, { project: shown.project, site: shown.site })
 }
 
+/** Checks all deleted VMs or volumes that a name may mean. If the operator may reach only one, the request gets its id. */
+const deleted = (kind: DeletedKind): Check<Params<'vm.undelete'>> =>
+  function* (request) {
+    const { context, params } = request
+    const site = findSite(
+      context,
+      params.site ?? (VM_ID.test(params.name) ? homeNameOf(context, params.name) : undefined),
+    )
+    const all = yield* askSite(context, site, 'deleted.here', { kind })
+    const named = all.filter(({ id, name }) => [id, name].includes(params.name))
+    const own = named.filter(({ project }) => hasVm(request, { project, site: site.name }))
+    const meant =
+      own.at(-1) ?? named.at(-1) ?? refuse({ code: 'NOT_FOUND', what: `deleted ${kind}`, name: params.name })
+    demand(request, { project: meant.project, site: site.name })
+    if (own.length === 1) params.name = meant.id
+    else for (const { project } of named) demand(request, { project, site: site.name })
+  }
+
 export const RULES: readonly Rule[] = [
   // `guest.connect` needs no check of its own, because it requires a ticket, and the request for the ticket is checked.
   anyone(['operator.places', 'host.abilities', 'guest.connect'], []),
@@ -140,6 +161,10 @@ export const RULES: readonly Rule[] = [
   anyone(['vm.list'], [], cut.those(hasVm)),
   anyone(['volume.list'], [], (request, all) => ({
     volumes: all.volumes.filter((each) => hasVm(request, each)),
+    silent: all.silent.filter((site) => hasSite(request, { site })),
+  })),
+  anyone(['deleted.list'], [], (request, all) => ({
+    deleted: all.deleted.filter((each) => hasVm(request, each)),
     silent: all.silent.filter((site) => hasSite(request, { site })),
   })),
   anyone(['network.list'], [], cut.those(hasProject)),
@@ -189,6 +214,7 @@ export const RULES: readonly Rule[] = [
   ofVm(['point.contents', 'point.export', 'vm.snapshot.delete'], [vm.point]),
   ofVm(['vm.files'], [vm.point], { signed: SIGNED['vm.files'] }),
   ofVm(['vm.restore'], [vm.restored]),
+  ofVm(['vm.undelete', 'vm.purge'], [deleted('vm')]),
   ofVm(['vm.copy'], [vm.copied]),
   ofVm(['queue.look'], [], ownQueue),
   ofVm(['queue.add'], [queued]),
@@ -197,6 +223,7 @@ export const RULES: readonly Rule[] = [
 
   ofVolume(['volume.create'], [newVolume, image.ofVolume]),
   ofVolume(['volume.show', 'volume.delete'], [volume]),
+  ofVolume(['volume.undelete', 'volume.purge'], [deleted('volume')]),
 
   ofProject(['network.rule.list'], [mesh.network]),
   ofSiteFleet(['fleet.site'], [mesh.fleet, mesh.site]),
@@ -298,6 +325,7 @@ export const RULES: readonly Rule[] = [
   reading(['capacity.read', 'device.here', 'project.here', 'volume.page', 'usage.read'], [mesh.thisSite]),
   reading(['peer.votes', 'peer.lives', 'site.offer', 'failover.place', 'point.meet'], [mesh.thisSite]),
   reading(['network.overlaps', 'network.users', 'network.applied', 'network.entrance'], [mesh.thisSite]),
+  reading(['deleted.here'], [mesh.thisSite]),
   reading(['queue.seen'], [mesh.site]),
   reading(['recovery.place'], [mesh.wholeMesh]),
   reading(['recovery.remains'], [mesh.wholeMesh], { free: relation.givenUp }),

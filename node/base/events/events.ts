@@ -207,6 +207,25 @@ export const EVENTS = {
     'vm',
     ({ name, point }) => `${name} goes back to ${point}`,
   ),
+  'vm-undeleted': row<Vm>('info', 'restored', 'vm', ({ name }) => `${name} was undeleted, and is stopped`),
+  'vm-purged': row<{ vm: string }>(
+    'info',
+    'deleted',
+    'vm',
+    ({ vm }) => `this host has deleted the disks and snapshots that it had of the purged VM ${vm}`,
+  ),
+  'deleted-expired': row<{ deleted: string }>(
+    'info',
+    'deleted',
+    'deleted',
+    ({ deleted }) => `the deleted ${deleted} cannot be undeleted any more, because its seven days are over`,
+  ),
+  'deleted-room-needed': row<{ deleted: string }>(
+    'warn',
+    'deleted',
+    'deleted',
+    ({ deleted }) => `the deleted ${deleted} cannot be undeleted any more, because this host needs its room`,
+  ),
   'protection-paused': ofProtection<Why>(
     'warn',
     ({ name, why }) => `no recovery points of ${name} are made: ${why}`,
@@ -563,6 +582,8 @@ export const EVENTS = {
   ),
   'volume-created': ofVolume('info', ({ volume }) => `volume ${volume} was created`),
   'volume-deleted': ofVolume('info', ({ volume }) => `volume ${volume} was deleted`),
+  'volume-undeleted': ofVolume('info', ({ volume }) => `volume ${volume} was undeleted`),
+  'volume-purged': ofVolume('info', ({ volume }) => `the deleted volume ${volume} was purged`),
   'volume-stuck': ofVolume<Why>(
     'warn',
     ({ volume, why }) => `volume ${volume} stays as it is, and this host tries again: ${why}`,

@@ -5,7 +5,7 @@
 
 /** A request named NOUN.VERB or NOUN-VERB with one of these verbs needs no row in `REQUESTS`. */
 const REGULAR =
-  /^([a-z-]+)[.-](add|apply|cancel|copy|create|delete|export|label|limit|list|move|pause|pin|protect|publish|recover|remove|rename|reset|restart|restore|resume|revoke|set|show|start|stop|wake)$/
+  /^([a-z-]+)[.-](add|apply|cancel|copy|create|delete|export|label|limit|list|move|pause|pin|protect|publish|purge|recover|remove|rename|reset|restart|restore|resume|revoke|set|show|start|stop|undelete|wake)$/
 
 /** What each request asks for. `$` stands for its subject. */
 const REQUESTS: Readonly<Record<string, string>> = {

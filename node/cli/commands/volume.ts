@@ -94,9 +94,11 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     name: 'volume delete',
     aliases: ['rm'],
     summary: 'Delete a volume that is not attached, and its data',
-    about: 'Snapshots, replicas and backups of its earlier holders keep what they have of it.',
+    about:
+      'For seven days volume undelete brings it back, unless its host needs the room. Its earlier holders keep what they have of it: ' +
+      'in snapshots, replicas and backups, and in their disks while they can be undeleted.',
     arguments: [VOLUME],
-    options: [DRY_RUN],
+    options: [{ flags: '--purge', summary: 'delete its data now, so that it cannot be undeleted' }, DRY_RUN],
     destroys: {
       what: 'the data of the volume',
       question: async (session) =>
@@ -108,14 +110,20 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     async run(session) {
       const typed = session.word('volume')
       const dryRun = session.has('dryRun')
-      await session.print('volume', 'volume.delete', { ...placeOf(typed), dryRun })
-      session.note(`volume ${typed} ${dryRun ? 'would be' : 'was'} deleted`)
+      const purge = session.has('purge') && { purge: true }
+      const answered = await session.ask('volume.delete', { ...placeOf(typed), dryRun, ...purge })
+      await session.show('volume', answered)
+      const undo =
+        answered.value.isKept && !dryRun
+          ? `. To undo that within 7 days: godwit volume undelete ${typed}`
+          : ''
+      session.note(`volume ${typed} ${dryRun ? 'would be' : 'was'} deleted${undo}`)
       return 0
     },
   },
 ]
 
-function placeOf(typed: string): { name: string; site?: string } {
+export function placeOf(typed: string): { name: string; site?: string } {
   const slash = typed.indexOf('/')
   return { name: typed.slice(slash + 1), ...(slash >= 0 && { site: typed.slice(0, slash) }) }
 }

@@ -194,7 +194,7 @@ class Trial {
     const name = this.#name
     const steps: [what: string, next: string, remove: () => Promise<unknown>][] = [
       [`job ${job}`, `godwit job cancel ${job}`, () => this.#cancel()],
-      [`VM ${name}`, `godwit vm delete ${name}`, () => this.#deleteVm()],
+      [`VM ${name}`, `godwit vm delete ${name} --purge`, () => this.#deleteVm()],
       ...[...this.#left].map(([peer, host]): (typeof steps)[number] => [
         `a copy of the disk of ${name} on ${host}`,
         `godwit image kept --delete ${this.#vm} --force, on ${host}`,
@@ -241,7 +241,10 @@ class Trial {
     if ((await this.#show())?.site !== this.#here.site) this.#left.delete(this.#there.id)
     // The VM is killed, because the tiny guest ignores the ACPI power button.
     await this.#ask('vm.stop', { name, kill: true }).catch(() => {})
-    await this.#until('its deletion', REMOVAL_MS, () => this.#askWhenFree('vm.delete', { name }))
+    const remove = (terms: object) =>
+      this.#until('its deletion', REMOVAL_MS, () => this.#askWhenFree('vm.delete', { name, ...terms }))
+    // A peer of release 0.3.0 refuses `purge`, and keeps nothing without it.
+    if ((await unless(['UNSUPPORTED'], remove({ purge: true }))) === undefined) await remove({})
     await this.#until('its deletion', REMOVAL_MS, async () =>
       (await this.#show()) === undefined ? true : undefined,
     )

@@ -12,7 +12,7 @@ export type Action = {
 }
 
 const PLACEMENT = 'require prefer apart together other-sites'
-const MACHINE = `memory cpus disk-size nic forward volume pool project autostart health device tag service ${PLACEMENT}`
+const MACHINE = `memory cpus disk-size nic forward volume pool project autostart deletion-lock health device tag service ${PLACEMENT}`
 const QEMU = 'cdrom bus os tpm secure-boot boot watchdog cpu-model'
 const CONTAINER = 'env entrypoint user workdir isolation'
 const RULE = 'every keep replica rpo remote-rpo off replicas standby none'
@@ -34,7 +34,9 @@ export const ACTIONS = {
   'vm pause': { needs: 'vm.pause' },
   'vm resume': { needs: 'vm.resume' },
   'vm copy': { needs: 'vm.copy', flags: 'point start' },
-  'vm delete': { needs: 'vm.delete' },
+  'vm delete': { needs: 'vm.delete', flags: 'purge' },
+  'vm undelete': { needs: 'vm.undelete' },
+  'vm purge': { needs: 'vm.purge' },
   'vm move': { needs: 'vm.move', flags: 'to mode cutover-window max-downtime bwlimit check map-bridge' },
   'vm console': { needs: 'vm.console', flags: 'take vnc' },
   'vm protect': { needs: 'vm.protect', flags: `${RULE} failover default inherit detach` },
@@ -53,7 +55,9 @@ export const ACTIONS = {
   'image prune': { needs: 'image.prune' },
   'image locations': { needs: 'image.locations' },
   'volume create': { needs: 'volume.create', flags: 'size project' },
-  'volume delete': { needs: 'volume.delete' },
+  'volume delete': { needs: 'volume.delete', flags: 'purge' },
+  'volume undelete': { needs: 'volume.undelete' },
+  'volume purge': { needs: 'volume.purge' },
   'network create': { needs: 'network.create', flags: 'subnet default project' },
   'network delete': { needs: 'network.delete' },
   'network rule add': { needs: 'network.rule.add', flags: 'from to port protocol at' },
@@ -108,6 +112,7 @@ export const READS = [
   'site.witnesses',
   'image.list',
   'volume.list',
+  'deleted.list',
   'network.list',
   'network.show',
   'backup.places',

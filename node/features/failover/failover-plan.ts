@@ -202,6 +202,7 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
     start: vm?.start ?? !(source.isStopped ?? wasOff(source)),
     point: viewing(context, catalog)(source),
     isCopy: source.copyOf !== undefined,
+    ...(home?.isWritable === true && home.vm === undefined && { isDeleted: true }),
     ...(survivor && { recoversAt: survivor.peer }),
     dependsOn: vm?.dependsOn ?? [],
     silentSince: unheardMs === undefined ? null : new Date(untilMs).toISOString(),

@@ -2,8 +2,8 @@
  * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
  *
  * Other features may import: converted.ts, copy-views.ts, export-image.ts, holder-choice.ts, pull-plan.ts, pull.ts,
- * search.ts, store/downloads.ts, store/incomplete-images.ts, store/quota.ts, store/references.ts, store/retention.ts,
- * store/stored-chunks.ts, store/versions.ts.
+ * search.ts, store/deleted-room.ts, store/downloads.ts, store/incomplete-images.ts, store/quota.ts, store/references.ts,
+ * store/retention.ts, store/stored-chunks.ts, store/versions.ts.
  */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'

@@ -73,6 +73,9 @@ function diskItems({ agreement, config, ports, vms }: Context, { items }: Folder
       const name = allVersions(site.state.images).find(({ image }) => image === id)?.name ?? id.slice(0, 12)
       return { kind: 'shared-base', name, bytes, next: '' }
     }
+    const deleted = kind === 'vms' ? vms.deleted().find(({ vm }) => vm === id) : undefined
+    if (deleted !== undefined)
+      return { kind: 'deleted', name: deleted.name, bytes, next: `godwit vm purge ${id}` }
     const known =
       site.state.vms[id] ??
       vms.grantOf(id) ??

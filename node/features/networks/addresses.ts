@@ -29,7 +29,13 @@ import type { Context } from './context.ts'
 import { bridgeAdvice } from '../../placement/needs.ts'
 
 type Issue = Omit<Extract<SiteCommand, { kind: 'address-issue' }>, 'holder'>
-type Vm = { readonly id: VmId; readonly spec: string; readonly addresses?: IssuedAddress[] | undefined }
+type Vm = {
+  readonly id: VmId
+  readonly spec: string
+  readonly addresses?: IssuedAddress[] | undefined
+  /** The addresses that the VM had before its deletion. It gets those again that are still free. */
+  readonly former?: readonly IssuedAddress[] | undefined
+}
 
 /**
  * The time to wait for a network that was just created, or for an address block that is being granted. A follower waits
@@ -55,18 +61,20 @@ const proposedBy = memory(() => new Set<string>())
 /**
  * @param holder The id of a VM, or of whatever else gets the address.
  * @param origin The id of the pending work that the address is reserved for.
+ * @param preferred The address to issue if it is free.
  */
 export function issueAddress(
   context: Context,
   network: string,
   holder: string,
   origin?: string,
+  preferred?: string,
 ): Routine<IssuedAddress> {
   const proposed = proposedBy(context)
   // The proposal is retried, because another peer of the site may choose the same address at the same moment.
   return retryOutdated(function* () {
     yield* poll(ARRIVAL_MS, () => nextIssue(context, network).ok)
-    const issue = must(nextIssue(context, network))
+    const issue = must(nextIssue(context, network, preferred))
     proposed.add(issue.held.address)
     try {
       yield* proposeSite(context, { ...issue, holder, ...(origin && { origin: { id: origin } }) })
@@ -110,7 +118,10 @@ export function* withAddresses(
   let isDecided = false
   try {
     yield* pendingWork.beginProposal(work)
-    for (const name of names) issued.push(yield* issueAddress(context, name, vm.id, origin))
+    for (const name of names) {
+      const former = vm.former?.find((each) => each.name === name)
+      issued.push(yield* issueAddress(context, name, vm.id, origin, former?.address))
+    }
     const answer = yield* commit([...kept, ...issued].slice(-ADDRESSES_OF_VM_MAX))
     // A repeated creation of the same VM succeeds without taking its new addresses, which then are still reserved.
     isDecided = reservedFor(site.state.pool, origin).length === 0
@@ -163,7 +174,7 @@ export function whyNoAddress(context: Context, network: string): Failure | undef
   return next.ok ? undefined : next.failure
 }
 
-function nextIssue(context: Context, name: string): Outcome<Issue> {
+function nextIssue(context: Context, name: string, preferred?: string): Outcome<Issue> {
   const { agreement, config } = context
   const mesh = agreement.mesh.state
   const network = networkNamed(mesh, name)
@@ -172,8 +183,12 @@ function nextIssue(context: Context, name: string): Outcome<Issue> {
   if (network === undefined) return failed({ code: 'NOT_FOUND', what: 'network', name, check })
   if (!isOnNetwork(mesh, config.identity.site, network.id))
     return failed({ code: 'SITE_LIMITED', what: 'a card', site: config.identity.siteName, network: name })
-  const held = pool && freeAddresses(network, pool).find(({ address }) => !proposedBy(context).has(address))
-  if (held) return ok({ kind: 'address-issue', pool: pool.id, meshGeneration: pool.meshGeneration, held })
+  const free = pool
+    ? freeAddresses(network, pool).filter(({ address }) => !proposedBy(context).has(address))
+    : []
+  const held = free.find(({ address }) => address === preferred) ?? free[0]
+  if (pool && held)
+    return ok({ kind: 'address-issue', pool: pool.id, meshGeneration: pool.meshGeneration, held })
   return failed({
     code: 'NO_ADDRESS',
     network: name,

@@ -268,8 +268,13 @@ export function viewing(context: Context, { points }: Pick<Catalog, 'points'>): 
     ...(point.holders.some(({ hasChains }) => hasChains) && { hasDeltas: true }),
     bytes: point.bytes,
     holders: point.holders.map(({ peer }) => uniqueNameOf(context, peer)),
+    ...(point.holders.some(isReplica) && {
+      replicaHolders: point.holders.filter(isReplica).map(({ peer }) => uniqueNameOf(context, peer)),
+    }),
   })
 }
+
+const isReplica = ({ role }: Found['holders'][number]): boolean => role === 'replica'
 
 function summaryOf({ point, role }: Holding): Summary {
   const { atMs, cause, description, disks, epoch, guest, id, lineage, name, number, snapshot, vm } = point

@@ -9,6 +9,7 @@ import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok, refuse } from '../../../protocols/outcome.ts'
 import { attachedTo, contentOf, type Point } from '../../../protocols/points.ts'
+import { DEFAULT_POOL } from '../../../protocols/pools.ts'
 import { attempt, cancellable, every, poll, type Routine, sleep } from '../../base/routine.ts'
 import type { Proposal } from '../../reconcile/pending-work.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -53,7 +54,7 @@ export const capturePhase = (state: string | undefined): string =>
 
 /** Makes a recovery point of a VM of this host, as soon as nothing else works on its disks. */
 export function* captureSoon(
-  { points, ports, vms }: Context,
+  { points, ports, retention, vms }: Context,
   job: Job | undefined,
   vm: VmId,
   order: Order,
@@ -77,6 +78,8 @@ export function* captureSoon(
       const by = 'a move or deletion, which has taken it from its host meanwhile'
       refuse({ code: 'BUSY', vm: grant.name, by })
     }
+    const pool = ports.drivers.poolOf(vm) ?? DEFAULT_POOL
+    if (made.failure.code === 'DISK_FULL' && (yield* retention.deletedRoom.giveUpOldest(pool))) continue
     if (made.failure.code !== 'BUSY' || ports.clock.nowMs() >= progressMs + BUSY_MS) refuse(made.failure)
     yield* sleep(AGAIN_MS)
   }

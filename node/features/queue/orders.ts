@@ -102,7 +102,13 @@ export function* carryOut(context: Context, order: Order): Routine<unknown> {
     refuse({ code: 'VM_CHANGED', vm: order.vm })
   const queued = { id: order.id, seen: order.seen }
   if (method === 'vm.set') return yield* changeAtLeader(context, vm.id, params, queued)
-  if (method === 'vm.delete') return yield* proposeSite(context, { kind: 'vm-delete', vm: vm.id, queued })
+  if (method === 'vm.delete')
+    return yield* proposeSite(context, {
+      kind: 'vm-delete',
+      vm: vm.id,
+      queued,
+      ...(params.purge && { purge: true }),
+    })
   const wanted = method === 'vm.stop' ? 'stopped' : 'running'
   const kill = method === 'vm.stop' && params.kill
   return yield* proposeSite(context, { kind: 'vm-want', vm: vm.id, wanted, kill, askedMs: nowMs, queued })

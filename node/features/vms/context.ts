@@ -1,8 +1,8 @@
 /**
  * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
  *
- * Other features may import: access.ts, all-vms.ts, automatic-failover.ts, changes.ts, creation.ts, fleet-locks.ts,
- * list.ts, lost-source.ts, own-rule.ts, secrets.ts, show.ts, unmade-disk.ts.
+ * Other features may import: access.ts, all-vms.ts, automatic-failover.ts, changes.ts, creation.ts, deletion.ts,
+ * fleet-locks.ts, list.ts, lost-source.ts, own-rule.ts, secrets.ts, show.ts, unmade-disk.ts.
  */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfImages } from '../images/context.ts'

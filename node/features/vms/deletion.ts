@@ -1,17 +1,19 @@
 /**
- * Handles `vm delete`: the site's log marks the VM as being deleted, its host deletes the guest and the disks, and the
- * log then drops the VM. The answer waits for all of that.
+ * Handles `vm delete`: the site's log marks the VM as being deleted, its host ends the guest, and the log then drops
+ * the VM. The answer waits for all of that, and with --purge also for the site's hosts to delete the VM's data.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { poll } from '../../base/routine.ts'
+import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
 import type { VmView } from '../../rpc/views.ts'
+import { deletedVm, isLocked } from '../../state/deletions.ts'
 import { standbyOf } from '../../state/pair-status.ts'
-import type { SiteVm } from '../../state/site.ts'
+import { isWitness, type SiteVm, tombstoneOf } from '../../state/site.ts'
 import { recordNamed, volumesOf } from '../../state/volumes.ts'
+import { ask } from '../../toolkit/ask.ts'
 import { atSite, SETTLE_MS } from '../../toolkit/forwarding.ts'
-import { changeSite, proposeSite } from '../../toolkit/logs.ts'
+import { changeSite, proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { isHostLost, namingPeers, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
@@ -20,33 +22,38 @@ import { showVm } from './list.ts'
 import type { Context, Handlers } from './context.ts'
 
 const POLL_MS = 100
+/** The wait for a host to delete the data of a purged VM. A slower host goes on by itself. */
+const SWEEP_MS = 20_000
 
 export const VM_DELETION = {
   *'vm.delete'(context, call) {
     const { agreement } = context
     let vm = yield* atSite(context, call)
+    const purge = call.params.purge === true && { purge: true }
+    refuseIf(whyLocked(vm))
     // With --force, the loop checks again after the wait, so that the deletion is forced if the host was lost
     // meanwhile.
     while (!(call.params.force && needsForce(context, vm))) {
       const { id, name } = vm
       refuseIf(whyVolumesLost(context, vm) ?? whyStranded(context, vm))
-      yield* proposeSite(context, { kind: 'vm-delete', vm: id })
+      yield* proposeSite(context, { kind: 'vm-delete', vm: id, ...purge })
       const isOver = yield* poll(SETTLE_MS, () => isGoneOrLost(context, id), POLL_MS)
       const left = agreement.site.state.vms[id]
-      if (left === undefined) return { id, name, waitsFor: '' }
+      if (left === undefined) return yield* ended(context, vm)
       if (!isOver) refuse(timeoutOf(name, showVm(context, left)))
       if (!call.params.force) return { id, name, ...namingPeers(context, { waitsFor: left.host }) }
       vm = left
     }
-    const { id, name } = vm
     yield* cancelForLostSource(context, vm)
-    yield* proposeSite(context, { kind: 'vm-delete', vm: id, force: true })
-    return { id, name, waitsFor: '' }
+    yield* proposeSite(context, { kind: 'vm-delete', vm: vm.id, force: true, ...purge })
+    if (purge) yield* tryToCatchUp(context, 'site')
+    return yield* ended(context, vm)
   },
 
   /** Makes the checks of `vm.delete`. It is a request of its own, so that viewers may ask it. */
   *'vm.delete.plan'(context, call) {
     const vm = yield* atSite(context, call)
+    refuseIf(whyLocked(vm))
     const force = call.params.force && needsForce(context, vm)
     if (!force) refuseIf(whyVolumesLost(context, vm) ?? whyStranded(context, vm))
     // A forced deletion first cancels the VM's move, which a rehearsal cannot do.
@@ -56,6 +63,27 @@ export const VM_DELETION = {
     return { id: vm.id, name: vm.name, ...waits }
   },
 } satisfies Handlers
+
+function* ended(context: Context, { id, name }: SiteVm) {
+  const { state } = context.agreement.site
+  const swept = tombstoneOf(state, id)?.isPurged === true && (yield* sweepSite(context, id))
+  return { id, name, waitsFor: '', ...(deletedVm(state, id) && { isKept: true }), ...swept }
+}
+
+/** Has the site's hosts delete what they have of a purged VM now. `purgesLater` names those that have not confirmed it. */
+export function* sweepSite(context: Context, name: VmId): Routine<{ purgesLater?: string[] }> {
+  const hosts = Object.values(context.agreement.site.state.hosts).filter((host) => !isWitness(host))
+  const late = yield* parallel(hosts, function* ({ id }) {
+    if (isHostLost(context, id)) return uniqueNameOf(context, id)
+    const swept = yield* attempt(ask(context, id, 'deleted.sweep', { name }, { timeoutMs: SWEEP_MS }))
+    return swept.ok && swept.value.isDone ? [] : uniqueNameOf(context, id)
+  })
+  return late.flat().length === 0 ? {} : { purgesLater: late.flat() }
+}
+
+/** The log refuses a locked VM too, but a forced deletion would cancel the VM's move before that. */
+const whyLocked = (vm: SiteVm): Failure | undefined =>
+  isLocked(vm) && !vm.deleting ? { code: 'VM_LOCKED', vm: vm.name } : undefined
 
 /**
  * Returns whether a VM can only be deleted by force. Otherwise its host deletes it normally even with --force, which

@@ -71,5 +71,5 @@ function* settle(context: Context, { kind, name, origin }: Proposal): Routine {
   }
   const vm = findVm()
   if (kind === 'drill' && vm !== undefined)
-    yield* askHere(context, 'vm.delete', { name: vm.id, force: false })
+    yield* askHere(context, 'vm.delete', { name: vm.id, force: false, purge: true })
 }

@@ -1,7 +1,7 @@
 /**
  * Defines the parts of the peer that this feature can use. The feature may import only the features named here.
  *
- * Other features may import: views.ts.
+ * Other features may import: host-volumes.ts, views.ts.
  */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfImages } from '../images/context.ts'

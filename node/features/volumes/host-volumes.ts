@@ -8,6 +8,7 @@
  *   a recovered log lacks a volume of a kept point         shelve it under the old generation; the last row adds it
  *   a volume has no host, or its host drains or will sleep fetch ─▶ shelve ─▶ commit, if it is this host's turn
  *   this host is the second host of a free volume          fetch ─▶ shelve; commit only when the first host is removed
+ *   a deleted volume can be undeleted                      its image stays on the shelf of its host alone
  *   the log has no use for a volume on the shelf           drop it, or present it to a log that was recovered since
  *
  * Invariant: before the log names this host for an image, the whole image is in the store, and a synced record on the
@@ -25,7 +26,7 @@ import type { Store } from '../../../storage/store.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import { backoffMs } from '../../base/tasks.ts'
-import { lookUpDisks } from '../../drivers/disks.ts'
+import { type KeptCopy, lookUpDisks } from '../../drivers/disks.ts'
 import type { Drivers } from '../../drivers/drivers.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
@@ -35,7 +36,7 @@ import { readManifest } from '../images/store/stored-chunks.ts'
 import type { Holding, Holdings } from '../points/host/holdings.ts'
 import type { Vms } from '../../reconcile/vms.ts'
 import { isRemoved, refusesVms } from '../../state/mesh.ts'
-import { deletedUnder, isWitness, type SiteVm } from '../../state/site.ts'
+import { type DeletedVolume, deletedUnder, isWitness, type SiteVm } from '../../state/site.ts'
 import { isResting } from '../../state/sleep.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import {
@@ -121,9 +122,60 @@ export class HostVolumes {
   }
 
   references(): Reference[] {
-    return this.#shelf
-      .all()
-      .map(({ image, volume }) => ({ kind: 'volume', name: volume.name, images: [image] }))
+    const deleted = new Set(this.deleted().map(({ volume }) => this.#itemOf(volume)))
+    return this.#shelf.all().map((item) => ({
+      kind: deleted.has(item) ? 'deleted' : 'volume',
+      name: item.volume.name,
+      images: [item.image],
+    }))
+  }
+
+  /** Returns the deleted volumes whose images this host keeps only for an undelete. */
+  deleted(): DeletedVolume[] {
+    const { agreement, self } = this.#ports
+    return (agreement.site.state.deletedVolumes ?? []).filter(({ volume }) => {
+      const item = volume.host === self ? this.#itemOf(volume) : undefined
+      return item !== undefined && !this.#isUsed(item)
+    })
+  }
+
+  /** Whether this host was to keep the image of a deleted volume, and has it no longer. */
+  hasGivenUp({ volume }: DeletedVolume): boolean {
+    return volume.host === this.#ports.self && volume.content !== undefined && !this.#itemOf(volume)
+  }
+
+  /** Takes a deleted volume from the shelf, unless it is needed again. */
+  *giveUp(volume: VolumeRecord): Routine {
+    const item = this.#itemOf(volume)
+    if (item !== undefined && !this.#isUsed(item)) yield* this.#drop(item)
+  }
+
+  /** Whether a deleted VM's kept disks or recovery points on this host may have the only data of a volume. */
+  mayBeInVm(vm: VmId): boolean {
+    const { agreement, drivers } = this.#ports
+    const { generation, state } = agreement.site
+    const isMissed = ({ content, point, vm: of }: KeptCopy): boolean =>
+      of === vm &&
+      content.length === 0 &&
+      point !== undefined &&
+      point.epoch[2] !== generation &&
+      volumesOf(point).some(({ volume }) => !this.#isKnown(volume, point.epoch[2] + 1))
+    return (
+      state.volumes?.some(({ lostWith }) => lostWith?.vm === vm) || drivers.disks.keptCopies().some(isMissed)
+    )
+  }
+
+  #itemOf({ content, name }: VolumeRecord): Shelved | undefined {
+    return content && this.#shelf.find(name, content.image)
+  }
+
+  /** Whether the log has a volume, or has ended it in this generation or a later one. */
+  #isKnown(volume: string, since: number): boolean {
+    const { state } = this.#ports.agreement.site
+    const former = state.formerVolumes ?? []
+    return (
+      isTaken(state, volume) || former.some(({ generation, name }) => name === volume && generation >= since)
+    )
   }
 
   /** Returns why the last attempt to work on the volume has failed. */
@@ -279,12 +331,9 @@ export class HostVolumes {
     const { agreement, catchUp } = this.#ports
     const { site } = agreement
     yield* catchUp()
-    const isKnown = (volume: string): boolean =>
-      isTaken(site.state, volume) ||
-      (site.state.formerVolumes ?? []).some(({ generation, name }) => name === volume && generation >= since)
     for (const held of isSalvaged ? [] : volumesOf(point)) {
       const content = point.disks[volumeDisk(specOf(point), held.volume)?.slot ?? -1]
-      if (!content || isGap(content) || isKnown(held.volume)) continue
+      if (!content || isGap(content) || this.#isKnown(held.volume, since)) continue
       yield* this.#shelve(recordFrom(point, held), content, { generation: point.epoch[2] })
     }
     yield* this.#salvaged.add(point, (vm) => deletedUnder(site.state, vm) !== undefined)
@@ -396,11 +445,15 @@ export class HostVolumes {
     return volume
   }
 
+  #isNeeded(item: Shelved): boolean {
+    return this.#isUsed(item) || this.deleted().some(({ volume }) => this.#itemOf(volume) === item)
+  }
+
   /**
    * Whether this host must keep the image that it stores for an unattached volume. That includes the time in which a
    * command that names this host may still be committed.
    */
-  #isNeeded({ image, isSecond, volume: { name } }: Shelved): boolean {
+  #isUsed({ image, isSecond, volume: { name } }: Shelved): boolean {
     const { agreement, reaches, self } = this.#ports
     const record = recordNamed(agreement.site.state, name)
     if (record?.content?.image === image) {
@@ -426,7 +479,7 @@ export class HostVolumes {
   }
 
   *#clear(item: Shelved): Routine {
-    const { agreement, catchUp, discard, self } = this.#ports
+    const { agreement, catchUp, self } = this.#ports
     const { image, volume } = item
     yield* catchUp()
     if (this.#isNeeded(item)) return
@@ -435,6 +488,9 @@ export class HostVolumes {
     const isKnown =
       volumeIn(holderOf(state, volume.name), volume.name)?.source?.image === image ||
       state.volumes?.some(({ content, name }) => content?.image === image && isNamesake(name)) ||
+      state.deletedVolumes?.some(
+        (each) => each.volume.content?.image === image && isNamesake(each.volume.name),
+      ) ||
       state.formerVolumes?.some(
         (each) => each.image === image && isNamesake(each.name) && each.generation > item.generation,
       )
@@ -444,10 +500,14 @@ export class HostVolumes {
       yield* proposeSite(this.#ports, { kind: 'volume-present', volume, host: self })
       return
     }
+    yield* this.#drop(item)
+  }
+
+  *#drop(item: Shelved): Routine {
     try {
       yield* this.#shelf.remove(item)
     } finally {
-      discard([image])
+      this.#ports.discard([item.image])
     }
   }
 }

@@ -1,4 +1,6 @@
 /** Handles `volume create`, `list`, `show` and `delete`. Volumes are attached and detached by changing a VM's spec. */
+import { PROTECTED_SITES } from '../../../protocols/features.ts'
+import { newUlid } from '../../../protocols/ids.ts'
 import { VOLUME_RECORDS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
@@ -8,7 +10,7 @@ import { VOLUMES_PAGE, type VolumeView } from '../../rpc/operations/volumes.ts'
 import { DEFAULT_PROJECT } from '../../state/access/projects.ts'
 import { applySite, type SiteCommand } from '../../state/site-machine.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
-import { holderOf } from '../../state/volumes.ts'
+import { holderOf, recordNamed } from '../../state/volumes.ts'
 import { changeSite, tryToCatchUp } from '../../toolkit/logs.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import { DEFAULT_VOLUME_MIB } from '../../vm/volume-disks.ts'
@@ -56,8 +58,18 @@ export const VOLUME_HANDLERS = {
 
   *'volume.delete'(context, call) {
     yield* atNamedSite(context, call, CHANGE)
-    const { name } = call.params
-    return yield* commit(context, { kind: 'volume-delete', name }, showVolume(context, name), call.params)
+    const { agreement, observation, ports } = context
+    const { name, purge } = call.params
+    const view = showVolume(context, name)
+    const isKept =
+      purge !== true &&
+      agreement.site.level >= PROTECTED_SITES &&
+      view.state !== 'lost' &&
+      recordNamed(agreement.site.state, name) !== undefined
+    const atMs = Math.round(observation.time().nowMs)
+    const kept = isKept && { kept: { id: newUlid(atMs, ports.dice), atMs } }
+    yield* commit(context, { kind: 'volume-delete', name, ...kept }, view, call.params)
+    return { ...view, ...(isKept && { isKept }) }
   },
 
   *'volume.page'(context, { params }) {

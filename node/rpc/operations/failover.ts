@@ -23,6 +23,7 @@ const planView = z.object({
   start: z.boolean(),
   point: pointView.describe('for a synchronous copy: its id, and the time of its last write in sync'),
   isCopy: z.boolean().optional().describe('it goes on from its synchronous copy'),
+  isDeleted: z.boolean().optional().describe('its site has deleted it, so that it comes back as a fork'),
   recoversAt: z
     .string()
     .optional()

@@ -30,6 +30,7 @@ const ROOM_KINDS = [
   'vm',
   'standby',
   'kept',
+  'deleted',
   'shared-base',
   'points',
   'images',

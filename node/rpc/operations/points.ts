@@ -50,6 +50,7 @@ export const pointView = z.object({
     .optional()
     .describe('in a list of snapshots: the most that its deletion frees'),
   holders: z.array(z.string()).describe('peers that have all of it'),
+  replicaHolders: z.array(z.string()).optional().describe('those of them that hold it as a replica'),
 })
 export type PointView = z.infer<typeof pointView>
 

@@ -1,5 +1,6 @@
 /** Operations on VMs (operations.ts). */
 import { z } from 'zod'
+import { purge, purgesLater } from './deletions.ts'
 import { MOVES_AHEAD_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { newSpec, vmSpec } from '../../vm/spec/spec-checks.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
@@ -226,11 +227,14 @@ export const VMS = {
   'vm.delete': {
     params: named.extend({
       force: flag.describe('if its host is unreachable, delete the VM without it: the host is gone for good'),
+      purge,
     }),
     answer: z.object({
       id: z.string(),
       name: z.string(),
       waitsFor: z.string().describe('the unreachable host that deletes the VM when it is back; or empty'),
+      isKept: z.boolean().optional().describe('it can be undeleted'),
+      purgesLater,
       withSite,
     }),
     kind: 'vm-deleted',

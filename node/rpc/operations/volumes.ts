@@ -2,6 +2,7 @@
 import { z } from 'zod'
 import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
 import { plainName } from '../../vm/spec/spec-devices.ts'
+import { purge } from './deletions.ts'
 import { flag, type Rows, typedName } from './row.ts'
 
 /** The most volumes in one answer of a peer. The answer must fit a message even with the longest mount paths. */
@@ -63,7 +64,12 @@ export const VOLUME_OPERATIONS = {
     }),
     changes: true,
   },
-  'volume.delete': { ...shown, params: one.extend({ dryRun: flag }), changes: true },
+  'volume.delete': {
+    ...shown,
+    params: one.extend({ dryRun: flag, purge }),
+    answer: volumeView.extend({ isKept: z.boolean().optional().describe('it can be undeleted') }),
+    changes: true,
+  },
 } as const satisfies Rows
 
 export const VOLUME_QUESTIONS = {

@@ -15,6 +15,7 @@ import {
   STOPS_WHILE_WAITING,
   USER_DATA,
   WAYS_BACK,
+  PROTECTED_SITES,
 } from '../../../protocols/features.ts'
 import { peerId, siteId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
@@ -232,12 +233,16 @@ export const MOVES = {
    * stays as a tombstone. From that record, a former home site that was cut off learns that its copy is void, and a
    * source that cancels an old move learns that the destination has taken the VM.
    */
-  'vm-deleted': meshRow({ vm: vmId, epoch })({
+  'vm-deleted': meshRow({ vm: vmId, epoch, isPurged: since(PROTECTED_SITES, optional(boolean)) })({
     by: HOME,
     uncommitted: 'dropped',
-    apply(state, { vm, epoch: under }) {
+    apply(state, { vm, epoch: under, isPurged }) {
       const move = state.moves[vm]
-      if (compareHomes(under, homeOf(state, vm).epoch) >= 0) delete state.armings?.[vm]
+      const recorded = state.homes[vm]
+      if (compareHomes(under, homeOf(state, vm).epoch) >= 0) {
+        delete state.armings?.[vm]
+        if (isPurged && recorded && move?.state !== 'intended') state.homes[vm] = { ...recorded, isPurged }
+      }
       if (move === undefined) return ok(undefined)
       if (move.state === 'intended')
         return failed({ code: 'BUSY', vm: move.name, by: { say: 'move', m: move.m } })

@@ -1,6 +1,6 @@
 /** Commands by which a VM that exists enters the site's log: from another site, or from its host's grant after a recovery. */
 import { compareEpochs, compareHomes, epoch, nextHome } from '../../../protocols/epoch.ts'
-import { MOVES_ACROSS_RECOVERIES, OWNED_FACTS, PAIRS } from '../../../protocols/features.ts'
+import { MOVES_ACROSS_RECOVERIES, OWNED_FACTS, PAIRS, PROTECTED_SITES } from '../../../protocols/features.ts'
 import { name, peerId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { origin } from '../../../protocols/points.ts'
@@ -15,6 +15,7 @@ import { overQuota } from '../access/quotas.ts'
 import { generation, generationOf } from '../recovery.ts'
 import { takesDisksFrom, withDisksOf } from '../released/unversioned-records.ts'
 import { fleetAt, type Membership, membership, membershipIn, withMember } from '../fleets/site-fleets.ts'
+import { forgetDeletion } from '../deletions.ts'
 import { agreedMs, deletedUnder, reservationFields, type SiteState, type SiteVm } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
@@ -84,7 +85,7 @@ export const ARRIVALS = {
   )({
     by: itself('host'),
     uncommitted: 'applied',
-    apply(state, { m, vm: id, renames = false, ...vm }) {
+    apply(state, { m, vm: id, renames = false, ...vm }, { level }) {
       if (state.reservations[id]?.m === m) delete state.reservations[id]
       const known = state.vms[id]?.epoch ?? deletedUnder(state, id)
       // Only a record with an older epoch is replaced. Such a record is from an earlier stay of the VM here, even if
@@ -93,6 +94,7 @@ export const ARRIVALS = {
       const invitation = state.invitations?.[id]
       if (invitation !== undefined) invitation.isUsed = true
       const free = renames ? freeName(state, id, vm.name) : vm.name
+      if (level >= PROTECTED_SITES) forgetDeletion(state, id)
       state.vms[id] = { id, ...vm, name: free, kill: false, deleting: false }
       return ok(vm.epoch)
     },
@@ -164,11 +166,13 @@ export function storeMerged(
 ): void {
   const known = state.vms[id]
   const { membership: place, ...held } = presented
+  const isUndeleted = at.level >= PROTECTED_SITES && partsAhead(held.version, known?.version).has('deleting')
   const vm = {
     ...held,
     name: freeName(state, id, held.name),
-    deleting: held.deleting || known?.deleting === true,
+    deleting: held.deleting || (known?.deleting === true && !isUndeleted),
   }
+  if (at.level >= PROTECTED_SITES) forgetDeletion(state, id)
   if (known !== undefined && hasEpoch(known, vm.epoch)) {
     const cleared = Object.fromEntries(Object.keys(VM_RECORD).map((key) => [key, undefined]))
     changeRecord(state, known, { ...cleared, ...vm, version: vm.version }, at)

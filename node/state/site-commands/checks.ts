@@ -26,7 +26,7 @@ export const staleEpoch = (vm: SiteVm, expected: Epoch): Outcome<never> =>
     found: vm.epoch.join('.'),
   })
 
-export const hasEpoch = (vm: SiteVm, epoch: Epoch): boolean =>
+export const hasEpoch = (vm: Pick<SiteVm, 'epoch'>, epoch: Epoch): boolean =>
   vm.epoch.every((part, at) => part === epoch[at])
 
 export function nameTaken(state: SiteState, vm: VmId, name: string): Failure | undefined {

@@ -8,6 +8,7 @@ import {
   OWNED_FACTS,
   PAIRS,
   POINTS,
+  PROTECTED_SITES,
   RENAMED_DEPENDENCIES,
   STOPS_WHILE_CANCELLING,
   TRANSITIONS,
@@ -17,7 +18,7 @@ import {
   LAST_COPIES,
 } from '../../../protocols/features.ts'
 import { name, peerId, ulid, vmId } from '../../../protocols/ids.ts'
-import { TOMBSTONES_MAX, HOST_DEVICES_MAX } from '../../../protocols/limits.ts'
+import { HOST_DEVICES_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { boolean, optional, record, since, list } from '../../../protocols/shape.ts'
 import { withVmRecord } from '../../../protocols/vm-record.ts'
@@ -25,6 +26,7 @@ import { withheldText } from '../../vm/user-data/withheld-user-data.ts'
 import { noRoom } from '../capacity.ts'
 import { basis, whyOutdated } from '../basis.ts'
 import { siteRow } from '../commands.ts'
+import { bury, isLocked, keepDeleted } from '../deletions.ts'
 import { missingDependency, renamedInDependents } from '../dependencies.ts'
 import { HOST, OPERATOR, VOTER } from '../access/proposers.ts'
 import { generationOf } from '../recovery.ts'
@@ -212,30 +214,42 @@ export const VMS = {
     vm: vmId,
     /** Set when an operator declares that the VM's host is permanently gone. */
     force: since(FORCED_DELETIONS, optional(boolean)),
+    /** Whether the deletion is final. It stays so if the VM is deleted again meanwhile. */
+    purge: since(PROTECTED_SITES, optional(boolean)),
   })({
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, { vm: id, force = false }, at) {
+    apply(state, { vm: id, force = false, purge = false }, at) {
       const vm = state.vms[id]
       if (vm === undefined) return noVm(id)
-      if (force) return deleteLost(state, vm, at.level)
+      const canBeUndone = at.level >= PROTECTED_SITES
+      if (canBeUndone && isLocked(vm) && !vm.deleting) return failed({ code: 'VM_LOCKED', vm: vm.name })
+      const isPurge = purge || vm.deletion?.isPurge === true
+      if (force) return deleteLost(state, vm, at.level, isPurge)
       if (vm.move !== undefined) return busy(vm)
+      if (canBeUndone) vm.deletion = { spec: vm.deletion?.spec ?? vm.spec, isPurge }
       changeRecord(state, vm, { deleting: true, wanted: 'stopped' }, at)
       return ok(vm.epoch)
     },
   }),
 
-  /** The host reports that it has deleted the VM's guest, its disks, and the grant that entitled the host to run it. */
-  'vm-gone': siteRow({ vm: vmId, epoch })({
+  /**
+   * The host reports that it has deleted the VM's guest, and the grant that entitled the host to run it. With `keptMs`
+   * the host keeps the disks from that time on, and without it has deleted them.
+   */
+  'vm-gone': siteRow({ vm: vmId, epoch, keptMs: since(PROTECTED_SITES, optional(agreedMs)) })({
     by: HOST,
     uncommitted: 'dropped',
-    apply(state, command) {
+    apply(state, { keptMs, ...command }, { level }) {
       const vm = state.vms[command.vm]
       if (vm === undefined) return ok(undefined)
       if (!vm.deleting || !hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
       for (const held of vm.addresses ?? []) release(state.pool, held)
       loseVolumes(state, vm)
-      bury(state, { vm: vm.id, epoch: vm.epoch })
+      const isKept = keptMs !== undefined && vm.deletion?.isPurge !== true
+      const isPurged = !isKept && level >= PROTECTED_SITES
+      bury(state, { vm: vm.id, epoch: vm.epoch, ...(isPurged && { isPurged }) })
+      if (isKept) keepDeleted(state, vm, keptMs)
       return ok(undefined)
     },
   }),
@@ -247,22 +261,11 @@ export const VMS = {
  * `vm-take` entry that would complete it finds no VM. During a move to another site the deletion is refused, because
  * the mesh's log may already have completed that move.
  */
-function deleteLost(state: SiteState, vm: SiteVm, level: number): Outcome<Epoch> {
+function deleteLost(state: SiteState, vm: SiteVm, level: number, isPurged: boolean): Outcome<Epoch> {
   if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
   const last = nextPlacement(vm.epoch, generationOf(state))
   loseVolumes(state, vm)
   if (level >= LAST_COPIES) leaveVolumesToStandby(state, vm)
-  bury(state, { vm: vm.id, epoch: last, name: vm.name })
+  bury(state, { vm: vm.id, epoch: last, name: vm.name, ...(isPurged && { isPurged }) })
   return ok(last)
-}
-
-/**
- * Replaces the VM's record by a tombstone. If the list is full, the oldest tombstone is dropped. Tombstones of VMs that
- * a lost host may still have are dropped last.
- */
-function bury(state: SiteState, tombstone: NonNullable<SiteState['tombstones']>[number]): void {
-  delete state.vms[tombstone.vm]
-  const all = [...(state.tombstones ?? []), tombstone]
-  const oldest = all.findIndex((each) => each.name === undefined)
-  state.tombstones = all.length > TOMBSTONES_MAX ? all.toSpliced(Math.max(0, oldest), 1) : all
 }

@@ -1,18 +1,18 @@
 /** Commands about volumes (../volumes.ts), and the names of volumes that come with the disks of a VM. */
 import { epoch } from '../../../protocols/epoch.ts'
-import { RUNTIMES, SAFE_DEFAULTS } from '../../../protocols/features.ts'
-import { imageId, name, peerId, vmId } from '../../../protocols/ids.ts'
-import { FORMER_VOLUMES_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { PROTECTED_SITES, RUNTIMES, SAFE_DEFAULTS } from '../../../protocols/features.ts'
+import { imageId, name, peerId, ulid, vmId } from '../../../protocols/ids.ts'
+import { DELETED_MAX, FORMER_VOLUMES_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { optional } from '../../../protocols/shape.ts'
+import { optional, record, since } from '../../../protocols/shape.ts'
 import { type AnyRow, type At, siteRow } from '../commands.ts'
 import { inProject } from '../access/projects.ts'
 import { HOST, itself, OPERATOR } from '../access/proposers.ts'
 import { overQuota } from '../access/quotas.ts'
 import { generationOf } from '../recovery.ts'
-import type { SiteState } from '../site.ts'
+import { type DeletedVolume, type SiteState, volumeDeletionFields } from '../site.ts'
 import { changeRecord } from '../vm-changes.ts'
-import { volumeRecord } from '../volume-record.ts'
+import { type VolumeRecord, volumeRecord } from '../volume-record.ts'
 import {
   type HeldVolume,
   holderOf,
@@ -35,31 +35,58 @@ export const VOLUME_COMMANDS = {
     level: RUNTIMES,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply(state, { volume }, { level }) {
-      const { name, project, sizeMiB } = volume
-      if (isTaken(state, name)) return failed({ code: 'NAME_TAKEN', what: 'volume', name })
-      const spec = JSON.stringify({ cpus: 0, memoryMiB: 0, disks: [{ sizeMiB }], ...inProject(project) })
-      const refused = whyNoMore(state, name) ?? overQuota(state, { id: '', name, spec }, level)
-      return refused ? failed(refused) : recorded(state, name, volume)
-    },
+    apply: (state, { volume }, at) => added(state, volume, at),
   }),
 
   /**
    * Deletes a volume. A volume that is being detached becomes an ordinary disk, so that a host without the space to
-   * store it can still delete its VM.
+   * store it can still delete its VM. With `kept`, a volume that has a record and is not lost can be undeleted.
    */
-  'volume-delete': siteRow({ name })({
+  'volume-delete': siteRow({ name, kept: since(PROTECTED_SITES, optional(record(volumeDeletionFields))) })({
     level: RUNTIMES,
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, { name }, at) {
+    apply(state, { kept, name }, at) {
       const vm = holderOf(state, name)
-      if (!vm && !recordNamed(state, name)) return failed({ code: 'NOT_FOUND', what: 'volume', name })
+      const volume = recordNamed(state, name)
+      if (!vm && !volume) return failed({ code: 'NOT_FOUND', what: 'volume', name })
       if (vm && !isLeaving(vm, name)) return failed(refusal(name, 'held', vm.name))
       if (vm?.move) return busy(vm)
-      noteFormer(state, name, at)
+      noteFormer(state, volume ?? { name }, at)
       if (vm) changeRecord(state, vm, { spec: renamedIn(vm, name, undefined) }, at)
+      if (kept && volume && volume.lostWith === undefined) {
+        const earlier = state.deletedVolumes ?? []
+        state.deletedVolumes = [...earlier, { ...kept, volume }]
+        if (earlier.length === DELETED_MAX) purge(state, earlier[0] as DeletedVolume, at)
+      }
       return recorded(state, name, undefined)
+    },
+  }),
+
+  /** Makes a deleted volume free again. `id` names its deletion. */
+  'volume-undelete': siteRow({ id: ulid })({
+    level: PROTECTED_SITES,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, { id }, at) {
+      const deleted = state.deletedVolumes?.find((each) => each.id === id)
+      if (deleted === undefined) return notDeleted(id)
+      const outcome = added(state, deleted.volume, at)
+      if (outcome.ok) unlist(state, deleted)
+      return outcome
+    },
+  }),
+
+  /** Makes the deletion of a volume final, so that its host deletes the data. */
+  'volume-purge': siteRow({ id: ulid })({
+    level: PROTECTED_SITES,
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply(state, { id }, at) {
+      const deleted = state.deletedVolumes?.find((each) => each.id === id)
+      if (deleted === undefined) return notDeleted(id)
+      purge(state, deleted, at)
+      return ok(undefined)
     },
   }),
 
@@ -73,7 +100,7 @@ export const VOLUME_COMMANDS = {
       const isSame =
         vm && hasEpoch(vm, command.epoch) && recordNamed(state, name)?.content?.image === command.image
       if (!isSame || !volumeIn(vm, name)) return changed(name)
-      noteFormer(state, name, at)
+      noteFormer(state, recordNamed(state, name) ?? { name }, at)
       return recorded(state, name, undefined)
     },
   }),
@@ -99,7 +126,9 @@ export const VOLUME_COMMANDS = {
       if (!disk || vm?.host !== host || !hasEpoch(vm, command.epoch) || !isLeaving(vm, name))
         return changed(name)
       if (vm.move !== undefined) return busy(vm)
-      if (data || !known) setRecord(state, name, { ...recordFrom(vm, disk), ...data })
+      const freed = vm.deletion && { freedBy: vm.id }
+      if (data || !known) setRecord(state, name, { ...recordFrom(vm, disk), ...data, ...freed })
+      else if (freed) setRecord(state, name, { ...known, ...freed })
       changeRecord(state, vm, { spec: renamedIn(vm, name, undefined) }, at)
       return ok(undefined)
     },
@@ -131,15 +160,39 @@ export const VOLUME_COMMANDS = {
   }),
 }
 
+/** Adds a free volume, if its name is free and the site and its project have room for it. */
+function added(state: SiteState, volume: VolumeRecord, { level }: At): Outcome<undefined> {
+  const { name, project, sizeMiB } = volume
+  if (isTaken(state, name)) return failed({ code: 'NAME_TAKEN', what: 'volume', name })
+  const spec = JSON.stringify({ cpus: 0, memoryMiB: 0, disks: [{ sizeMiB }], ...inProject(project) })
+  const refused = whyNoMore(state, name) ?? overQuota(state, { id: '', name, spec }, level)
+  return refused ? failed(refused) : recorded(state, name, volume)
+}
+
+function purge(state: SiteState, deleted: DeletedVolume, at: At): void {
+  unlist(state, deleted)
+  noteFormer(state, deleted.volume, at)
+}
+
+function unlist(state: SiteState, { id }: DeletedVolume): void {
+  state.deletedVolumes &&= state.deletedVolumes.filter((each) => each.id !== id)
+}
+
+const notDeleted = (name: string): Outcome<never> =>
+  failed({ code: 'NOT_FOUND', what: 'deleted volume', name })
+
 /**
  * Remembers in a recovered log that a volume is deleted, or that its stored image ends with an attachment. A host that
  * has missed the recovery would otherwise take its own copy for a volume that the log has lost.
  */
-function noteFormer(state: SiteState, name: string, { level }: At): void {
+function noteFormer(
+  state: SiteState,
+  { content, name }: Pick<VolumeRecord, 'content' | 'name'>,
+  { level }: At,
+): void {
   const generation = generationOf(state)
   if (generation === 0 || level < SAFE_DEFAULTS) return
-  const image = recordNamed(state, name)?.content?.image
-  const former = { name, generation, ...(image && { image }) }
+  const former = { name, generation, ...(content && { image: content.image }) }
   state.formerVolumes = [...(state.formerVolumes ?? []), former].slice(-FORMER_VOLUMES_MAX)
 }
 

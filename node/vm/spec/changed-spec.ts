@@ -43,6 +43,7 @@ export const AT_ONCE: ReadonlySet<string> = new Set([
   'applied',
   'autostart',
   'barred',
+  'deletionLock',
   'dependsOn',
   'expendable',
   'labels',

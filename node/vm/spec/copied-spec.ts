@@ -16,6 +16,7 @@ export function copiedSpec(original: VmSpec, name: string, isIsolated: boolean):
   if (isIsolated) return isolatedSpec(original, name)
   const { cloudInit, health, protect, ...spec } = original
   delete spec.barred
+  delete spec.deletionLock
   delete spec.expendable
   delete spec.services
   delete spec.devices

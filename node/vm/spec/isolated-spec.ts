@@ -75,6 +75,7 @@ const SPEC: Table<VmSpec> = {
   health: 'dropped',
   uuid: 'dropped',
   barred: 'dropped',
+  deletionLock: 'dropped',
   expendable: 'dropped',
 }
 

@@ -1,5 +1,5 @@
 /** The feature level that a site needs for a spec. A peer does not start a VM whose spec has a key that it does not know. */
-import { SAFE_DEFAULTS, SIGNS_OF_LIFE } from '../../../protocols/features.ts'
+import { PROTECTED_SITES, SAFE_DEFAULTS, SIGNS_OF_LIFE } from '../../../protocols/features.ts'
 import { saysWhatItInherits } from '../protection/rule-kinds.ts'
 import type { NewSpec } from './spec.ts'
 
@@ -10,6 +10,7 @@ import type { NewSpec } from './spec.ts'
 const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolean])[] = [
   [SAFE_DEFAULTS, ({ protect }) => saysWhatItInherits(protect)],
   [SIGNS_OF_LIFE, ({ expendable }) => expendable !== undefined],
+  [PROTECTED_SITES, ({ deletionLock }) => deletionLock !== undefined],
 ]
 
 export const levelOfSpec = (spec: NewSpec): number =>

@@ -116,6 +116,12 @@ export const SPEC_OPTIONS = {
     removal: 'let `status` name it again',
     isSwitch: true,
   },
+  deletionLock: {
+    description: 'true: `vm delete` is refused, also with `--force` or `--purge`',
+    summary: 'lock it against deletion',
+    removal: 'allow its deletion again',
+    isSwitch: true,
+  },
   barred: {
     description: 'why no host may start it, as after `vm transfer`. Only a stopped VM gets this key',
     summary: 'let nothing start it, for this reason',

@@ -2,7 +2,7 @@
  * Checks that a host has every chunk of each recovery point that it lists. Also checks that a host drops a snapshot, a
  * scheduled point or a replica only in these cases:
  *
- * - an operator has deleted the point or its VM;
+ * - an operator has deleted the point, or its VM and this host does not keep that VM for an undelete;
  * - the point's lifetime is over, and it is neither the newest point at the VM's host nor a holder's newest replica;
  * - another host has stored the point in its place.
  */
@@ -95,14 +95,16 @@ export class Points {
     if (role === 'replica')
       return this.#hasExpired(host, holding) || orders.some(({ command }) => command === 'vm replica delete')
     const isDeleted = this.#shops.vms().get(point.vm)?.record.deleting ?? !this.#shops.vms().has(point.vm)
-    if (role === 'kept' || isDeleted || this.#orders.mayDestroy(point.vm, 'history')) return true
+    const isKept = host.node?.context.vms.deleted().some(({ vm }) => vm === point.vm) === true
+    if (role === 'kept' || (isDeleted && !isKept) || this.#orders.mayDestroy(point.vm, 'history', isKept))
+      return true
     if (this.#isHandedOver(point.id)) return true
     if (point.snapshot === undefined) return point.cause !== 'schedule' || this.#hasExpired(host, holding)
     // A snapshot may go if no operator has asked for it, or if it belongs to a group of snapshots that has failed.
     const creation = orders.find(
       ({ command, rest }) => command === 'vm snapshot create' && rest[1] === point.snapshot,
     )
-    return creation?.end !== 'done' || this.#orders.mayDestroy(point.vm, `snapshot ${point.snapshot}`)
+    return creation?.end !== 'done' || this.#orders.mayDestroy(point.vm, `snapshot ${point.snapshot}`, isKept)
   }
 
   /** Returns whether another host has the point. A replica counts only once some host was taken out of service. */

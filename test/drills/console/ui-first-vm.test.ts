@@ -6,7 +6,7 @@ import { Mesh, until } from '../../e2e/support.ts'
 import { Browser } from './browser.ts'
 import { CONSOLE, Ui } from './ui.ts'
 
-test('a VM is created, watched at its serial console, and deleted', async (t) => {
+test('a VM is created, watched at its serial console, deleted, and undeleted', async (t) => {
   t.timeout(15 * 60_000)
   const mesh = new Mesh()
   t.teardown(() => mesh.close())
@@ -31,5 +31,8 @@ test('a VM is created, watched at its serial console, and deleted', async (t) =>
   await ui.shows('main', /No VM is known/)
   t.is(await vmNamed(mesh, quay, 'till'), undefined)
   await until('the guest to end', async () => (await guestsOn(quay)).length === 0)
+  await ui.press('main', 'Undelete: harbour/till')
+  await ui.submit()
+  await until('the VM to be back', async () => (await vmNamed(mesh, quay, 'till')) !== undefined)
   t.deepEqual(ui.browser.complaints, [])
 })

@@ -120,10 +120,10 @@ function forget(world: World, guest: Guest): void {
   world.guests.splice(world.guests.indexOf(guest), 1)
 }
 
-/** Its volumes stay. */
-export async function deleteGuest(world: World, guest: Guest): Promise<void> {
+/** Its volumes stay. Without `--purge` so do its disks, until their room is needed. */
+export async function deleteGuest(world: World, guest: Guest, flag = ' --purge'): Promise<void> {
   await world.type(`vm stop ${guest.id} --kill`, guest.host)
-  await world.type(`vm delete ${guest.id} --yes`, guest.host)
+  await world.type(`vm delete ${guest.id}${flag} --yes`, guest.host)
   forget(world, guest)
 }
 

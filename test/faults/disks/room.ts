@@ -18,7 +18,7 @@ export async function checkRoomComesBack(world: World): Promise<string> {
   for (const guest of world.guests.filter((each) => each !== last)) await deleteGuest(world, guest)
   for (const { name } of await volumesOf(world)) {
     await untilFree(world, name)
-    await world.type(`volume delete ${name} --yes`)
+    await world.type(`volume delete ${name} --purge --yes`)
   }
   for (const name of world.images.keys()) await removeImage(world, name)
   await unprotect(world, last)

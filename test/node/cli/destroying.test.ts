@@ -20,7 +20,7 @@ const fleet = (keep: string): string =>
 
 /** The lines by which each command destroys something. VM stands for a VM, and PEER for a host. */
 const DESTROYING: Readonly<Record<string, readonly string[]>> = {
-  'vm delete': ['VM', 'VM --force', 'VM --queue'],
+  'vm delete': ['VM', 'VM --force', 'VM --queue', 'VM --purge'],
   'vm set': ['VM --remove-disk 1'],
   'vm restore': ['VM --point saved', 'VM --from /nas --plain'],
   'vm snapshot restore': ['VM saved'],
@@ -46,7 +46,8 @@ const DESTROYING: Readonly<Record<string, readonly string[]>> = {
   'owner-key set': ['--site hill'],
   'image rm': ['data'],
   'image prune': ['--force'],
-  'volume delete': ['stock'],
+  'volume delete': ['stock', 'stock --purge'],
+  'volume purge': ['stock'],
   'network delete': ['shop'],
   'network leave': ['shop anna'],
   'project delete': ['retail'],
@@ -65,6 +66,9 @@ const AFTER_A_LOSS: Readonly<Record<string, readonly string[]>> = {
 
 /** The same for VMs that have moved away. */
 const AFTER_A_MOVE: Readonly<Record<string, readonly string[]>> = { 'image kept': ['--delete VM'] }
+
+/** The same for VMs that are deleted. */
+const AFTER_A_DELETION: Readonly<Record<string, readonly string[]>> = { 'vm purge': ['VM'] }
 
 /** The commands that destroy nothing, but take a name as strictly. */
 const ENDING_GUESTS = [
@@ -87,11 +91,12 @@ const HARMLESS =
   'image pin, image unpin, policy rollback, fleet pause, fleet promote, fleet rollback, fleet hold, ' +
   'fleet resume, fleet release, volume create, network create, network publish, network unpublish, ' +
   'network route, network join, network rule add, network rule remove, network rule default, job watch, ' +
-  'project create, project set, token revoke, operator set, operator remove, signer create'
+  'project create, project set, token revoke, operator set, operator remove, signer create, ' +
+  'vm undelete, volume undelete'
 
 test('every command that changes something is known to destroy something, or not to', (t) => {
   const destroying = COMMANDS.filter(({ destroys }) => destroys !== undefined)
-  const cases = { ...DESTROYING, ...AFTER_A_LOSS, ...AFTER_A_MOVE }
+  const cases = { ...DESTROYING, ...AFTER_A_LOSS, ...AFTER_A_MOVE, ...AFTER_A_DELETION }
   const withCases = [...Object.keys(cases), ...ON_REAL_MACHINES]
   t.deepEqual(destroying.map(({ name }) => name).toSorted(), withCases.toSorted())
   const changing = COMMANDS.filter(({ ending }) => ending !== undefined).map(({ name }) => name)
@@ -147,11 +152,11 @@ function holdingsOf(stage: Stage): unknown {
   return stage.cluster.hosts.map(({ node, hypervisor }) => {
     if (node === undefined) return undefined
     const { agreement, points } = node.context
-    const { images, owner, policies, protect, vms } = agreement.site.state
+    const { deletedVms, images, owner, policies, protect, vms } = agreement.site.state
     const { networks, peers, projects, queue, sites, tokens } = agreement.mesh.state
     return JSON.stringify({
       vms: Object.values(vms).map(({ epoch, name, spec, wanted }) => [name, epoch, spec, wanted]),
-      site: [images, owner, policies, protect],
+      site: [deletedVms, images, owner, policies, protect],
       mesh: [networks, peers, projects, queue, sites, tokens].map((each) => Object.keys(each ?? {})),
       points: points.holdings.vms().flatMap((vm) => points.holdings.of(vm).map(({ point }) => point.id)),
       guests: [...hypervisor.host.guests.keys()],
@@ -203,6 +208,17 @@ test('in a script, no command destroys anything without --yes', (t) =>
       await run(line)
     for (let rounds = 0; rounds < 4; rounds++) await stage.linger()
     await refuses(t, stage, named(linesOf(DESTROYING), 'near', 'harbour-3'), 2, NEEDS_YES)
+  }))
+
+test('a deleted VM is purged neither without --yes, nor by the bare name of another site', (t) =>
+  simulated(async (stage) => {
+    const { run } = deskOf(t, stage)
+    for (const [name, host] of Object.entries({ near: 'harbour-2', far: 'hill-1' }))
+      await run(`vm create ${name} --host ${host} --image guest --yes`)
+    await run('vm delete near hill/far --yes')
+    const lines = linesOf(AFTER_A_DELETION)
+    await refuses(t, stage, named(lines, 'near', ''), 2, NEEDS_YES)
+    await refuses(t, stage, named(lines, 'far', '').map(withYes), 8, () => 'no deleted vm named far')
   }))
 
 test('a command that takes nothing away needs no --yes', (t) =>

@@ -52,7 +52,7 @@ test('vm restore --from takes a VM back, copies it, and creates it again', (t) =
 
     await run('vm create db --host harbour-2 --image guest')
     await backUp('db', 'harbour-2')
-    await run('vm delete db --yes')
+    await run('vm delete db --purge --yes')
     await stage.linger()
     const right = await advises('vm restore db --at 1s --yes', 8, 'vm restore db --from /nas --at 1s')
     await lose('harbour-2')
@@ -117,9 +117,7 @@ test('a lost site needs site recover, and the replica of a deleted VM a failover
     await run('vm backup hill/far --to /nas --plain')
     await run('vm delete hill/gone --yes')
     await stage.linger()
-    await run(
-      await advises('vm restore hill/gone --at 1s --yes', 8, 'vm failover hill/gone --at 1s --dry-run'),
-    )
+    await run('vm restore hill/gone --at 1s --yes')
     await lose(...stage.cluster.hostsOf('hill').map(({ terms }) => terms.name))
     await run(await advises('vm restore hill/far --at 1s --yes', 5, 'vm failover hill/far --at 1s --dry-run'))
     await advises('vm restore hill/far --from /nas --yes', 4, 'vm failover hill/far --dry-run')

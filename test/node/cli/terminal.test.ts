@@ -11,7 +11,9 @@ const WITHOUT_ENDING =
   `up, status, ui, doctor, events, audit verify, top, history, capacity, alert test, raft health,
   raft cuts, vm plan, vm explain, vm console, vm exec, vm ssh, vm forward, vm logs, vm points, backup key, image catalog,
   image locations, image copies, df, plan, policy test, fleet status, fleet sites, fleet history, diff, schema, import, network tunnels,
-  network check, usage, device scan, driver check, config validate, version, completion, help`.split(/,\s+/)
+  vm deleted, volume deleted, network check, usage, device scan, driver check, config validate, version, completion, help`.split(
+    /,\s+/,
+  )
 
 /** Types a command at a terminal, and returns both output streams as the screen shows them. */
 async function screenOf(line: string, replies: Replies = {}): Promise<string> {

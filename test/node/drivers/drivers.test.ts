@@ -67,6 +67,8 @@ test('each VM is started, found again, paused and deleted by the driver that its
   t.like(mesh.answer('aa-1', 'vm.logs', { name: 'box', lines: 1 }), { failure: { code: 'UNSUPPORTED' } })
   t.true(mesh.answer('aa-1', 'vm.logs', { name: 'web', lines: 1 }).ok)
   mesh.value('aa-1', 'vm.delete', { name: 'box' })
+  t.deepEqual([guestsOf(here), here.disks.has(id), [...here.guests.host.folders]], [[], true, []])
+  mesh.value('aa-1', 'vm.purge', { name: 'box' })
   t.deepEqual([guestsOf(here), here.disks.has(id), [...here.guests.host.folders]], [[], false, []])
   t.deepEqual(mesh.whereRuns(web), ['aa-1'])
 })

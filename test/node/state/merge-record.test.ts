@@ -262,3 +262,16 @@ testProp('no command changes a record without raising its version', [fc.nat()], 
   }
   t.deepEqual(SITE.state.decode(SITE.state.encode(state)).vms[vm]?.version, state.vms[vm]?.version)
 })
+
+test('an undelete that a recovered log has lost comes back, wherever that log ends', (t) => {
+  const lost = new Log().apply({ kind: 'vm-delete', vm })
+  const { epoch } = lost.record
+  const whileDeleting = lost.recover()
+  const afterwards = lost.apply({ kind: 'vm-gone', vm, epoch, keptMs: 1 }).recover()
+  lost.apply({ kind: 'vm-undelete', vm, epoch, host: PEERS[0]! }).want('running')
+  t.like(whileDeleting.hear(lost).values, { deleting: false, wanted: 'running' })
+  const grant = { vm, disks: [], host: PEERS[0]!, ...lost.record }
+  afterwards.apply({ kind: 'present-grant', generation: generationOf(afterwards.state), ...grant })
+  t.like(afterwards.values, { deleting: false, wanted: 'running' })
+  t.deepEqual([afterwards.state.deletedVms, afterwards.state.tombstones], [[], []])
+})

@@ -6,7 +6,7 @@ import { stopOrder } from '../../../reconcile/stop-order.ts'
 import { type Command, OWN } from '../../command.ts'
 import { agreed, confirmed, DRY_RUN, noteAssumedForce } from '../../input/confirmation.ts'
 import { usage } from '../../failures.ts'
-import { afterFailover, withAdvice } from '../../right-command.ts'
+import { afterFailover, toUndelete, withAdvice } from '../../right-command.ts'
 import { runEach } from '../../several.ts'
 import { humanDuration } from '../../output/human.ts'
 import type { Session } from '../../session.ts'
@@ -114,6 +114,11 @@ async function planned(session: Session, name: string): Promise<FailoverPlan> {
     ...choiceOf(session),
   })
   const plan = await withAdvice(session, asked, afterFailover, name)
+  // The newest point of a deleted VM may be a snapshot from long ago, while its host still has its last disks.
+  const isUnchosen = session.text('as') === undefined && choiceOf(session) === undefined
+  const better = plan.isDeleted && isUnchosen ? await toUndelete(session, plan.point.vm) : undefined
+  if (better !== undefined)
+    usage(`${plan.site}/${plan.name} was deleted, and its host still has its disks`, better)
   if (session.has('force')) {
     await checkExact(session, 'vm', name, { id: plan.point.vm, name: plan.name, site: plan.site })
     refuseIf(whyNotWholePoint(session.text('point'), plan.point))
@@ -138,6 +143,8 @@ async function isAgreed(session: Session, plans: readonly FailoverPlan[]): Promi
   if (session.has('dryRun') || done.length === 0) return true
   const hosts = [...new Set(done.map(({ to }) => to))]
   const question = `Bring ${listed(done.map(({ as }) => as))} back on ${listed(hosts)}?`
+  if (done.some(({ isDeleted }) => isDeleted) && session.text('as') === undefined)
+    return confirmed(session, 'vm failover of a deleted VM', question)
   return session.has('force')
     ? confirmed(session, 'vm failover --force', question)
     : agreed(session, question)

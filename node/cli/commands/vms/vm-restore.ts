@@ -8,11 +8,13 @@ import type { Session } from '../../session.ts'
 import { localTime, momentOf } from '../../input/times.ts'
 import { showOrWatch } from '../../output/watch.ts'
 import { follow } from '../../waits/job.ts'
-import { afterBackupRestore, afterRestore, withAdvice } from '../../right-command.ts'
+import { afterBackupRestore, afterRestore, toUndelete, withAdvice } from '../../right-command.ts'
 import { VM } from '../arguments.ts'
 import { ACCESS, openRepository, placeOf, WHERE } from '../backup-access.ts'
 import { DETACH, finish, runJob } from '../job.ts'
 import { bridgesOf, MAP_BRIDGE } from './vm-move.ts'
+import { checkExact } from '../../exact-names.ts'
+import { failureOf } from '../../../../protocols/errors.ts'
 import { refuseIf } from '../../../../protocols/outcome.ts'
 import { whyNotWholePoint } from '../../../rpc/exact-names.ts'
 
@@ -46,6 +48,9 @@ export const GONE_VM_OPTIONS: readonly OptionRow[] = [
   { ...MAP_BRIDGE, summary: 'put a new VM on another bridge than it had: vmbr0=br0' },
 ]
 
+/** The timeout for asking whether a VM still exists. */
+const LOOKUP_MS = 5_000
+
 const BACKUP_OPTIONS = [...GONE_VM_OPTIONS, ...ACCESS]
 
 export const VM_RESTORE_COMMANDS: readonly Command[] = [
@@ -70,7 +75,7 @@ export const VM_RESTORE_COMMANDS: readonly Command[] = [
     summary: 'Take a VM back to an earlier time, from a recovery point or a backup',
     about:
       'The guest is ended, and starts again if it ran. The state that it had becomes a snapshot. It gets the disks and the hardware ' +
-      'of that time; its name, labels and protection stay. With --from, a VM that is gone is created again, as by backup restore.',
+      'of that time; its name, labels and protection stay. A VM that is gone is created again, from a replica or with --from from a backup.',
     arguments: [VM],
     options: [
       ...CHOICE_OPTIONS,
@@ -134,7 +139,37 @@ async function restoreVm(session: Session): Promise<number> {
       'say when, with --at or --point, or name a backup repository with --from',
       `godwit vm points ${name}`,
     )
-  return withAdvice(session, restore(session, choice), afterRestore, name)
+  const isGone = session.text('as') === undefined && (await isDeleted(session, name))
+  return withAdvice(session, (isGone ? restoreDeleted : restore)(session, choice), afterRestore, name)
+}
+
+/** Whether no site has the VM. A VM is not deleted just because a site is silent. */
+const isDeleted = (session: Session, name: string): Promise<boolean> =>
+  session.get('vm.show', { name }, LOOKUP_MS).then(
+    () => false,
+    (error: unknown) => {
+      const failure = failureOf(error)
+      return failure.code === 'NOT_FOUND' && failure.what === 'vm' && failure.silent === undefined
+    },
+  )
+
+/** Creates a deleted VM again at its site, as a fork of one of the recovery points that have outlived it. */
+async function restoreDeleted(session: Session, choice: Choice): Promise<number> {
+  const typed = session.word('vm')
+  const {
+    isDeleted: isGone,
+    name,
+    point,
+    site,
+  } = await session.get('vm.failover.plan', { name: typed, ...choice })
+  if (isGone !== true) return restore(session, choice)
+  await checkExact(session, 'vm', typed, { id: point.vm, name, site })
+  refuseIf(whyNotWholePoint(choice.point, point))
+  const better = await toUndelete(session, point.vm)
+  if (better !== undefined) session.note(`${site}/${name} is deleted; ${better}`)
+  const question = `Create the deleted VM ${site}/${name} again, as it was at ${localTime(point.at)}?`
+  if (!(await confirmed(session, `a restore of the deleted VM ${typed}`, question))) return 1
+  return runJob(session, 'vm.failover', { name: point.vm, point: point.id, as: name, to: site })
 }
 
 function isTyped({ values }: Session, flag: string): boolean {

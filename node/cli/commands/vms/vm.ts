@@ -11,6 +11,7 @@ import { vmCreate } from './vm-create.ts'
 import { JOB_TIMEOUT } from '../job.ts'
 import { MAP_BRIDGE, vmMove } from './vm-move.ts'
 import { enqueue, QUEUE_FLAGS, queueFor, showWaiting } from '../../queue.ts'
+import { afterDelete, withAdvice } from '../../right-command.ts'
 import { ANSWER_MS, showOrWatch } from '../../output/watch.ts'
 import { listed } from '../../../base/text.ts'
 import type { Answer } from '../../../rpc/operations.ts'
@@ -86,14 +87,19 @@ export const VM_COMMANDS: readonly Command[] = [
     group: 'Create and change',
     summary: 'Delete VMs and their disks',
     about:
-      'Its volumes stay. Waits until the host of the VM has deleted it. While the host is unreachable, the VM keeps its name, and is deleted when the ' +
-      'host is back: the exit status is 5 then.',
+      'For seven days vm undelete brings a VM back, unless its host needs the room. Its volumes, replicas and backups stay. While its host ' +
+      'is unreachable, the VM keeps its name, and is deleted when the host is back: the exit status is 5 then.',
     arguments: [VMS],
     options: [
       {
         flags: '--force',
         summary:
           'delete a VM whose host is gone for good, and free its name; if the host comes back, it stops the guest and keeps the disks',
+      },
+      {
+        flags: '--purge',
+        summary:
+          'delete its disks and snapshots now, also on its former hosts, so that it cannot be undeleted',
       },
       ...QUEUE_FLAGS,
       DRY_RUN,
@@ -102,9 +108,13 @@ export const VM_COMMANDS: readonly Command[] = [
     examples: [
       ['vm delete web', 'after a question'],
       ['vm delete web db --yes', 'without a question, for scripts'],
+      ['vm delete web --purge', 'for good, to free its room or to erase its data'],
       ['vm delete web --force', 'its host has burnt down'],
     ],
-    ending: instead((_, session) => `${session.word('vm')} was deleted`),
+    ending: instead<Answer<'vm.delete'>>(({ isKept }, session) => {
+      const name = session.word('vm')
+      return `${name} was deleted${isKept ? `. To undo that within 7 days: godwit vm undelete ${name}` : ''}`
+    }),
     timeout: '2m',
     run: remove,
   },
@@ -158,7 +168,7 @@ async function show(session: Session): Promise<number> {
 
 async function remove(session: Session): Promise<number> {
   try {
-    return await removeOne(session)
+    return await withAdvice(session, removeOne(session), afterDelete, session.word('vm'))
   } catch (error) {
     const failure = failureOf(error)
     if (failure.code === 'PEER_UNREACHABLE' && failure.effect !== 'unknown')
@@ -173,8 +183,9 @@ async function removeOne(session: Session): Promise<number> {
   const name = session.word('vm')
   const isDryRun = session.has('dryRun')
   const isForced = session.has('force')
+  const purge = session.has('purge') ? { purge: true } : undefined
   const waiting = await queueFor(session, name)
-  if (waiting !== undefined && isDryRun) return enqueue(session, waiting, 'vm.delete', {})
+  if (waiting !== undefined && isDryRun) return enqueue(session, waiting, 'vm.delete', { ...purge })
   const plan = isDryRun ? await session.get('vm.delete.plan', { name, force: isForced }) : undefined
   if (isDryRun || isForced) {
     const answered = await session.ask('vm.show', { name })
@@ -183,7 +194,8 @@ async function removeOne(session: Session): Promise<number> {
     const host = `${vm.site}/${vm.host}`
     const hostState = vm.hostState
     const isLost = !['alive', 'suspect', undefined].includes(hostState)
-    if (isForced && isLost) session.note(`${host} is ${hostState}. ${afterForce(name, host)}`)
+    if (isForced && isLost)
+      session.note(`${host} is ${hostState}. ${afterForce(name, host, purge !== undefined)}`)
   }
   if (plan?.waitsFor) {
     const { waitsFor: host } = shownWithSites(plan)
@@ -193,18 +205,19 @@ async function removeOne(session: Session): Promise<number> {
     return RULES.DEFERRED.exit
   }
   if (isDryRun) {
-    session.note('this VM and its disks would be deleted')
+    session.note(`this VM and its disks would be deleted${purge ? ' for good' : ''}`)
     return 0
   }
   const names = session.names.join(' ')
   const question = (vms: string): string =>
-    session.names.length === 1 ? `Delete VM ${vms} and its disks?` : `Delete VMs ${vms} and their disks?`
+    `Delete ${session.names.length === 1 ? `VM ${vms} and its` : `VMs ${vms} and their`} disks${purge ? ' for good' : ''}?`
   if (!(await confirmedForVms(session, `vm delete ${names}`, session.names, question))) return 1
-  if (waiting !== undefined) return enqueue(session, waiting, 'vm.delete', {})
+  if (waiting !== undefined) return enqueue(session, waiting, 'vm.delete', { ...purge })
+  const before = purge && (await session.get('vm.show', { name }, ACCESS_MS).catch(() => undefined))
   const goesOn = `godwit vm show ${name}; the deletion goes on if it says so`
   const answered = await session.ask(
     'vm.delete',
-    { name, ...(isForced && { force: true }) },
+    { name, ...(isForced && { force: true }), ...purge },
     undefined,
     goesOn,
   )
@@ -212,12 +225,13 @@ async function removeOne(session: Session): Promise<number> {
   const { waitsFor: host } = shownWithSites(answered.value)
   if (host) throw new GodwitError({ code: 'DEFERRED', vm: name, host, wanted: 'deleted' })
   await session.show('vm-deleted', answered)
+  if (purge) await (await import('./purge-notes.ts')).noteWhatStays(session, answered.value, before)
   return 0
 }
 
-const afterForce = (name: string, host: string): string =>
+const afterForce = (name: string, host: string, isPurge: boolean): string =>
   `If it still runs somewhere, ${name} runs on there until ${host} reaches the mesh again. ` +
-  'Then the guest is stopped, and that host keeps its disks. If a standby was in sync, its volumes go on from the standby, ' +
+  `Then the guest is stopped, and that host ${isPurge ? 'deletes' : 'keeps'} its disks. If a standby was in sync, its volumes go on from the standby, ` +
   'and later writes to them are lost.'
 
 /** Lists the VMs, with a warning for the sites of which this peer knows none because it has not heard from them. */

@@ -4,6 +4,7 @@ import { useState } from 'preact/hooks'
 import { size } from '../../../base/phrases.ts'
 import { textsOf, type Values } from '../../model/orders.ts'
 import { ActionButton } from '../parts/actions.tsx'
+import { Deleted } from '../parts/deleted.tsx'
 import { Card, Heading, Loaded, Unanswered } from '../parts/layout.tsx'
 import { Table } from '../parts/table.tsx'
 import { Upload } from '../parts/upload.tsx'
@@ -42,6 +43,7 @@ export function ImagesPage() {
       )}
       <Images />
       <Volumes />
+      <Deleted kind="volume" title="Deleted volumes" />
     </>
   )
 }

@@ -1,5 +1,6 @@
 /** The two lists of all VMs: by their state, and by their protection. */
 import { many } from '../../../base/phrases.ts'
+import { Deleted } from '../parts/deleted.tsx'
 import { ageOf, Heading, Remark } from '../parts/layout.tsx'
 import type { Column } from '../parts/table.tsx'
 import { NAME_COLUMNS, VmTable } from '../parts/vm-table.tsx'
@@ -17,6 +18,7 @@ export const VmsPage = () => (
       <CreateButton />
     </Heading>
     <VmTable title="All VMs" vms={worstFirst(mesh().vms, vmTone)} />
+    <Deleted kind="vm" title="Deleted VMs" />
   </>
 )
 

@@ -14,7 +14,7 @@ type Context = {
   readonly retention: Pick<Retention, 'shortRoom'>
   readonly agreement: Pick<Agreement, 'site'>
   readonly ports: { readonly drivers: Pick<Drivers, 'disks' | 'pairing'> }
-  readonly vms: Pick<Vms, 'grants' | 'hasGrantedDisks' | 'isSettled' | 'promisedTo'>
+  readonly vms: Pick<Vms, 'deleted' | 'grants' | 'hasGrantedDisks' | 'isSettled' | 'promisedTo'>
 }
 
 const LOOK_MS = 5_000
@@ -50,6 +50,10 @@ export const DISK_MERGES: Loop<Context> = {
 export const SHORT_ROOM: Loop<Context> = {
   ...ROW,
   name: 'short-room',
+  due: (context) =>
+    ROW.due(context) ||
+    context.vms.deleted().length > 0 ||
+    !!context.agreement.site.state.deletedVolumes?.length,
   run: ({ retention: { shortRoom } }) => (shortRoom.isShort() ? shortRoom.makeRoom() : undefined),
 }
 

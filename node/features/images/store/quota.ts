@@ -4,8 +4,8 @@
  * it is refused at the start and not in the middle:
  *
  *   reserve ──there is space──▶ reserved ──release──▶ (free again)
- *      └──there is not──▶ collect garbage ─▶ delete kept copies, the oldest first, if that can free enough
- *                           ─▶ reserved, or QUOTA
+ *      └──there is not──▶ collect garbage ─▶ delete kept copies, and then deleted VMs and volumes, the oldest
+ *                           first, if that can free enough ─▶ reserved, or QUOTA
  *
  * A reservation is an estimate. It shrinks as the store grows, and a transfer that needs more than it reserved is
  * stopped when the quota is full, or only the reserve of the disk is left (`watch`). Only one reservation frees space
@@ -19,6 +19,7 @@ import type { ChunkStore } from '../../../../storage/images/chunk-store.ts'
 import { attempt, type Routine, Runner, suspend } from '../../../base/routine.ts'
 import type { Quota } from '../../../base/config/quota.ts'
 import type { RoomView } from '../../../rpc/views.ts'
+import type { DeletedRoom } from './deleted-room.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import type { KeptCopies } from './kept-copies.ts'
 
@@ -31,6 +32,8 @@ type Ports = {
   readonly measureDisk: (done: () => void) => void
   /** The configured quota. Without a quota, only the disk limits images. */
   readonly quota: Quota | undefined
+  readonly storePool: string
+  readonly deletedRoom: DeletedRoom
 }
 
 export type Reservation = { release(): void }
@@ -115,12 +118,15 @@ export class StorageQuota {
     const check = (): void => {
       if (isMeasuring || this.#unusedBytes() >= 0) return
       isMeasuring = true
-      this.#ports.measureDisk(() => {
-        isMeasuring = false
-        const overBytes = -this.#unusedBytes()
-        // The content did not compress as estimated, so the refusal names its full size.
-        if (overBytes > 0) end(this.#refusal(what, Math.max(size, overBytes)))
-      })
+      this.#runner.run(
+        this.#giveUpDeleted(() => state === 'over' || this.#unusedBytes() >= 0),
+        () => {
+          isMeasuring = false
+          const overBytes = -this.#unusedBytes()
+          // The content did not compress as estimated, so the refusal names its full size.
+          if (overBytes > 0) end(this.#refusal(what, Math.max(size, overBytes)))
+        },
+      )
     }
     return {
       check,
@@ -154,25 +160,39 @@ export class StorageQuota {
     if (this.#freeBytes() >= bytes) return
     yield* suspend(this.#ports.measureDisk)
     const deletable = yield* this.#keptCopies.findDeletable()
-    if (this.#freeBytes() + deletable.bytes < bytes) refuse(this.#refusal(what, bytes))
+    const deletedBytes = yield* this.#ports.deletedRoom.bytesIn(this.#limitingPool())
+    if (this.#freeBytes() + deletable.bytes + deletedBytes < bytes) refuse(this.#refusal(what, bytes))
   }
 
   *#freeAndReserve(what: string, bytes: number): Routine<Reservation> {
     yield* this.#collectGarbage()
-    if (this.#freeBytes() < bytes) yield* this.#deleteKeptCopies(bytes)
+    if (this.#freeBytes() < bytes) yield* this.#makeRoom(bytes)
     return this.#freeBytes() >= bytes ? this.#addReservation(bytes) : refuse(this.#refusal(what, bytes))
   }
 
-  *#deleteKeptCopies(neededBytes: number): Routine {
+  *#makeRoom(neededBytes: number): Routine {
     const deletable = yield* this.#keptCopies.findDeletable()
-    // No kept copy (the disks of a VM that has left this host) is deleted if all deletable copies together would free
-    // too little.
-    if (this.#freeBytes() + deletable.bytes < neededBytes) return
+    const deletedBytes = yield* this.#ports.deletedRoom.bytesIn(this.#limitingPool())
+    // Nothing is deleted if all of it together would free too little.
+    if (this.#freeBytes() + deletable.bytes + deletedBytes < neededBytes) return
+    // Kept copies (the disks of VMs that have left this host) go first, because another peer has their data.
     for (const copy of deletable.copies) {
       if (this.#freeBytes() >= neededBytes) return
       yield* attempt(this.#keptCopies.delete(copy, {}))
       yield* this.#collectGarbage()
     }
+    yield* this.#giveUpDeleted(() => this.#freeBytes() >= neededBytes)
+  }
+
+  *#giveUpDeleted(isEnough: () => boolean): Routine {
+    do yield* suspend(this.#ports.measureDisk)
+    while (!isEnough() && (yield* this.#ports.deletedRoom.giveUpOldest(this.#limitingPool())))
+  }
+
+  /** Returns the store's pool if its disk is the limit. Returns undefined if the quota is, which counts all pools. */
+  #limitingPool(): string | undefined {
+    const { disk, quota } = this.#unused()
+    return quota < disk ? undefined : this.#ports.storePool
   }
 
   *#collectGarbage(): Routine {

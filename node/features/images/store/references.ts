@@ -8,6 +8,7 @@
  *   point   a recovery point that this peer holds
  *   fleet   a revision of a fleet, and its images
  *   volume  a free volume that this host keeps
+ *   deleted a deleted VM or volume that can be undeleted
  *   hold    a guest of another host has started early on the image, and that host does not have all of it yet
  *   pin     an operator has pinned the image
  *   use     a job reads or downloads the image, an undecided proposal names it, or it is published
@@ -42,7 +43,10 @@ export type RetentionFacts = {
  * knows no name for the VM.
  */
 export type Owner =
-  | { readonly kind: 'vm' | 'move' | 'kept' | 'point' | 'fleet' | 'volume' | 'hold'; readonly name: string }
+  | {
+      readonly kind: 'vm' | 'move' | 'kept' | 'point' | 'fleet' | 'volume' | 'deleted' | 'hold'
+      readonly name: string
+    }
   | { readonly kind: 'pin' | 'use'; readonly name?: undefined }
 
 /**
@@ -116,6 +120,7 @@ const WORDS = {
   point: 'recovery point of',
   fleet: 'fleet',
   volume: 'volume',
+  deleted: 'deleted',
   hold: 'early start of',
   pin: 'pin',
   use: 'in use',

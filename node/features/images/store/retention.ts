@@ -1,7 +1,7 @@
 /**
  * Decides which images stay on this peer. It combines the parts that do the work: what refers to an image
  * (references.ts, pins.ts, holds.ts), which other peers hold it (remote-copies.ts), what deletes images (pruning.ts,
- * kept-copies.ts, garbage-collection.ts), the limit of their size (quota.ts, short-room.ts), and their repair
+ * kept-copies.ts, garbage-collection.ts), the limit of their size (quota.ts, short-room.ts, deleted-room.ts), and their repair
  * (damaged-images.ts, store-maintenance.ts).
  */
 import type { Gateway } from '../../../../migration/torrent/gateway.ts'
@@ -26,6 +26,7 @@ import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
 import type { Downloads, Pull } from './downloads.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
 import { DamagedImages } from './damaged-images.ts'
+import { type Deleted, DeletedRoom } from './deleted-room.ts'
 import { GarbageCollection } from './garbage-collection.ts'
 import { HeldImages } from './held-images.ts'
 import { Holds } from './holds.ts'
@@ -67,6 +68,8 @@ type Ports = {
   readonly host: Pick<HostFacts, 'disk' | 'storeDisk' | 'measureStoreDisk'>
   readonly manifests: ManifestStore
   readonly store: Store
+  /** The pool that has the chunk store. */
+  readonly storePool: string
   /** Returns the reachable peers. */
   reached(): PeerId[]
   /** Called when an image on which a guest has started early is complete. */
@@ -81,6 +84,7 @@ type Sources = {
   readonly jobs: Jobs
   readonly vms: Pick<Vms, 'grants' | 'isSettled'>
   readonly sparePoints: SparePoints
+  readonly deleted: () => readonly Deleted[]
   readonly pointUsers: PointUsers
   /** Describes the recovery points that use an image. */
   readonly pointsWith: (image: ImageId) => readonly string[]
@@ -100,6 +104,7 @@ export class Retention {
   readonly garbage: GarbageCollection
   readonly pruning: Pruning
   readonly keptCopies: KeptCopies
+  readonly deletedRoom: DeletedRoom
   readonly quota: StorageQuota
   readonly shortRoom: ShortRoom
   readonly damage: DamagedImages
@@ -128,12 +133,18 @@ export class Retention {
     const tidy = (): void => this.discard([])
     const deleting = { ...ports, facts: this.#facts, garbage, points: () => sources().sparePoints }
     this.pruning = new Pruning({ ...deleting, remoteCopies })
-    this.shortRoom = new ShortRoom({ ...deleting, tidy })
+    const deletedRoom = new DeletedRoom({ ...deleting, deleted: () => sources().deleted() })
+    this.deletedRoom = deletedRoom
+    this.shortRoom = new ShortRoom({ ...deleting, deletedRoom, tidy })
     this.keptCopies = new KeptCopies(ports, this.#facts, this.remoteCopies)
     const disk = (): { totalBytes: number; freeBytes: number } =>
       ports.host.storeDisk?.() ?? ports.host.disk()
     const measureDisk = ports.host.measureStoreDisk ?? ((done) => done())
-    this.quota = new StorageQuota({ ...ports, disk, measureDisk, quota }, this.keptCopies, this.garbage)
+    this.quota = new StorageQuota(
+      { ...ports, deletedRoom, disk, measureDisk, quota },
+      this.keptCopies,
+      this.garbage,
+    )
     this.incomplete = new IncompleteImages({
       ...ports,
       quota: this.quota,
@@ -272,7 +283,7 @@ export class Retention {
   #imagesByOwner(isOwn: (vm: VmId) => boolean): ImagesByOwner {
     const { imagesOfVms } = this.#sources()
     const ofNoVm = this.#allReferences().filter(({ kind }) =>
-      ['pin', 'fleet', 'volume', 'hold'].includes(kind),
+      ['pin', 'fleet', 'volume', 'deleted', 'hold'].includes(kind),
     )
     const others = [
       ...imagesOfVms((vm) => !isOwn(vm)),

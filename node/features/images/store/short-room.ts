@@ -4,9 +4,11 @@
  * that space.
  */
 import { DISK_RESERVE_SHARE } from '../../../../protocols/limits.ts'
+import { DEFAULT_POOL } from '../../../../protocols/pools.ts'
 import { type Routine, suspend } from '../../../base/routine.ts'
 import type { Disks } from '../../../drivers/disks.ts'
 import type { HostFacts } from '../../../observation/history/host-facts.ts'
+import type { DeletedRoom } from './deleted-room.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import type { SparePoints } from './pruning.ts'
 import type { RetentionFacts } from './references.ts'
@@ -15,6 +17,7 @@ type Ports = {
   readonly disks: Pick<Disks, 'pools'>
   readonly host: Pick<HostFacts, 'disk'>
   readonly facts: Pick<RetentionFacts, 'whyUnknown'>
+  readonly deletedRoom: DeletedRoom
   readonly garbage: GarbageCollection
   readonly points: () => SparePoints
   /** Deletes the discarded images that could not be deleted at once. */
@@ -36,21 +39,30 @@ export class ShortRoom {
 
   /** Returns whether a file system with disks or chunks has little more than its reserve left. */
   isShort(): boolean {
+    return this.#shortPools().length > 0
+  }
+
+  #shortPools(): string[] {
     const { disks, host } = this.#ports
     const pools = disks.pools?.().filter(({ away }) => away === undefined) ?? []
-    return [host.disk(), ...pools].some(
-      ({ freeBytes, totalBytes }) =>
-        totalBytes > 0 && freeBytes < totalBytes * DISK_RESERVE_SHARE + SHORT_BYTES,
+    return [{ ...host.disk(), name: DEFAULT_POOL }, ...pools].flatMap(({ freeBytes, name, totalBytes }) =>
+      totalBytes > 0 && freeBytes < totalBytes * DISK_RESERVE_SHARE + SHORT_BYTES ? name : [],
     )
   }
 
-  /** Deletes automatic recovery points, and frees garbage without waiting for the next collection in the background. */
+  /**
+   * Deletes automatic recovery points, and frees garbage without waiting for the next collection in the background. A
+   * file system that is still short then loses its oldest deleted VM or volume. The next call takes the next one, because
+   * the free space of a pool is measured only now and then.
+   */
   *makeRoom(): Routine {
-    const { facts, garbage, points, tidy } = this.#ports
+    const { deletedRoom, facts, garbage, points, tidy } = this.#ports
     tidy()
     if (facts.whyUnknown() === undefined) yield* points().deleteSpare(false)
-    if (!garbage.hasGarbage) return
-    garbage.hasGarbage = false
-    yield* suspend((resume) => garbage.freeSpace(resume))
+    if (garbage.hasGarbage) {
+      garbage.hasGarbage = false
+      yield* suspend((resume) => garbage.freeSpace(resume))
+    }
+    for (const pool of this.#shortPools()) yield* deletedRoom.giveUpOldest(pool)
   }
 }

@@ -11,6 +11,7 @@
  */
 import { isPostdated } from '../../../../protocols/dates.ts'
 import { compareEpochs, compareHomes } from '../../../../protocols/epoch.ts'
+import { PROTECTED_SITES } from '../../../../protocols/features.ts'
 import { mayAdopt } from './invited.ts'
 import { recordOf } from '../../../../protocols/vm-record.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
@@ -50,12 +51,19 @@ export const FORWARDED_COMMANDS = proposing(
     }),
 )
 
-/** The loop that lets the mesh's log forget the move and the arming of a VM that was deleted at this site. */
+/**
+ * The loop that lets the mesh's log forget the move and the arming of a VM that was deleted at this site. It also tells
+ * the former homes of a purged VM.
+ */
 export const DELETED_MOVES = proposing('deleted-moves', proposeMesh, ({ agreement }) =>
-  (agreement.site.state.tombstones ?? []).flatMap(({ vm, epoch }): MeshCommand[] => {
+  (agreement.site.state.tombstones ?? []).flatMap(({ vm, epoch, isPurged }): MeshCommand[] => {
+    const home = agreement.mesh.state.homes[vm]
+    const isUntold = isPurged && home && !home.isPurged && compareHomes(epoch, home.epoch) >= 0
     const move = agreement.mesh.state.moves[vm]
     const arming = agreement.mesh.state.armings?.[vm]
     const isArming = arming !== undefined && compareHomes(epoch, homeOf(agreement.mesh.state, vm).epoch) >= 0
+    if (isUntold && move?.state !== 'intended' && agreement.mesh.level >= PROTECTED_SITES)
+      return [{ kind: 'vm-deleted', vm, epoch, isPurged }]
     const isKnown = move === undefined ? isArming : move.state !== 'intended'
     return isKnown ? [{ kind: 'vm-deleted', vm, epoch }] : []
   }),

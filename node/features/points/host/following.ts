@@ -13,6 +13,7 @@ import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { contentOf } from '../../../../protocols/points.ts'
 import { attempt, poll, type Routine, type Runner, waitFor } from '../../../base/routine.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
+import { deletedVm } from '../../../state/deletions.ts'
 import { ask, askHere } from '../../../toolkit/ask.ts'
 import type { Pull } from '../../images/store/downloads.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
@@ -46,7 +47,7 @@ const OFFER_MS = 60_000
 export const SNAPSHOT_OFFERS: Loop<Context & { points: { holdings: Holdings } }> = {
   name: 'snapshot-offers',
   on: 'every-peer',
-  due: ({ points: { holdings }, vms }) =>
+  due: ({ agreement, points: { holdings }, vms }) =>
     vms.isStarted &&
     [
       ...new Set(
@@ -55,7 +56,7 @@ export const SNAPSHOT_OFFERS: Loop<Context & { points: { holdings: Holdings } }>
           .filter(isOwnSnapshot)
           .map(({ point }) => point.vm),
       ),
-    ].filter((vm) => !vms.grantOf(vm)),
+    ].filter((vm) => !vms.grantOf(vm) && !deletedVm(agreement.site.state, vm)),
   delayMs: 1_000,
   retryMs: OFFER_MS,
   *run(context, vm) {

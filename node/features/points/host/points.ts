@@ -35,6 +35,7 @@ import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
 import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
 import { holdersFor, pointRuleOf, replicationOf } from '../../../state/replica-targets.ts'
 import { type RuledVm, type Turned, turnedRule } from '../../../state/turned-rule.ts'
+import { deletedVm } from '../../../state/deletions.ts'
 import { standbyOf } from '../../../state/pair-status.ts'
 import { ReadOrders } from './read-orders.ts'
 import { Resolver } from './resolver.ts'
@@ -228,9 +229,10 @@ export class Points {
     const rule = grant && this.#pointRuleOf(grant)
     const keep = rule?.keep ?? (rule && captureMsOf(rule) !== undefined ? DEFAULT_KEEP : undefined)
     const own = holdings.of(vm).flatMap(({ point, role }) => (role === 'own' ? [point] : []))
-    const points = this.isDeleted(vm)
-      ? own
-      : expired(holdings.of(vm), holdings.uptimeMs(), keep, rule && historyMsOf(rule))
+    const points =
+      this.isDeleted(vm) && deletedVm(this.#ports.agreement.site.state, vm) === undefined
+        ? own
+        : expired(holdings.of(vm), holdings.uptimeMs(), keep, rule && historyMsOf(rule))
     if (points.length > 0) yield* waitFor((done) => holdings.remove(vm, points, done))
     yield* waitFor((done) => holdings.rewrite(vm, withoutOldStep, done))
   }

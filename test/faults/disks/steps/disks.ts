@@ -45,16 +45,36 @@ export const DISK_STEPS: Steps = {
     },
   },
   delete: {
-    uses: ['vm.delete'],
+    uses: ['vm.delete', 'vm.purge'],
     async run(world, guest) {
       await perhapsInMerge(world, guest)
-      await deleteGuest(world, guest)
+      const isKept = world.dice.chance(0.5)
+      await deleteGuest(world, guest, isKept ? '' : ' --purge')
+      if (isKept) await world.type(`vm purge ${guest.id} --yes`, guest.host)
+      if (guest.host.folderOf(guest.id) !== undefined)
+        throw new Error(`${guest.name} is purged, and has disks`)
       await world.type('image prune --yes', guest.host)
       // They may have shared data with it.
       for (const other of world.guests) {
         await other.check(`after ${guest.name} was deleted`)
         await checkSnapshots(world, other)
       }
+    },
+  },
+  undelete: {
+    uses: ['vm.undelete'],
+    takes: 'either',
+    async run(world, guest) {
+      await perhapsInMerge(world, guest)
+      await world.type(`vm stop ${guest.id} --kill`, guest.host)
+      await world.type(`vm delete ${guest.id} --yes`, guest.host)
+      // Nothing that the deleted VM needs may count as unused.
+      await world.type('image prune --yes', guest.host)
+      await world.type(`vm undelete ${guest.id}`, guest.host)
+      await world.type(`vm start ${guest.id}`, guest.host)
+      await guest.running()
+      await guest.check('after it was undeleted')
+      await checkSnapshots(world, guest)
     },
   },
   export: {

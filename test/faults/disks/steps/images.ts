@@ -149,7 +149,7 @@ export const IMAGE_STEPS: Steps = {
     },
   },
   'volume-of-a-vm': {
-    uses: ['volume.create', 'volume.delete'],
+    uses: ['volume.create', 'volume.delete', 'volume.undelete', 'volume.purge'],
     async run(world) {
       const volume = world.newName('volume')
       const mib = 2 * world.tier.mergeMiB
@@ -165,8 +165,12 @@ export const IMAGE_STEPS: Steps = {
         content = holder.disks[1] as Uint32Array
         await deleteGuest(world, holder)
         await untilFree(world, volume)
+        await world.type(`volume delete ${volume} --yes`)
+        await world.type('image prune --yes', host)
+        await world.type(`volume undelete ${volume}`)
       }
       await world.type(`volume delete ${volume} --yes`)
+      await world.type(`volume purge ${volume} --yes`)
     },
   },
   'volume-of-a-container': {

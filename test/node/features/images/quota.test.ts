@@ -1,4 +1,6 @@
 import test from 'ava'
+import { waitFor } from '../../../../node/base/routine.ts'
+import { type Deleted, DeletedRoom } from '../../../../node/features/images/store/deleted-room.ts'
 import { GarbageCollection } from '../../../../node/features/images/store/garbage-collection.ts'
 import { KeptCopies } from '../../../../node/features/images/store/kept-copies.ts'
 import {
@@ -23,8 +25,14 @@ const images: readonly Image[] = range(0, 4).map((n) => imageOf(range(n * 6, n *
 const idOf = (at: number): ImageId => (images[at] as Image).manifest.image
 
 /** A host with kept copies of two VMs, the older based on image 0 and the younger on image 1; and a second host. */
-function scene(seed: number, others: readonly Image[], quota: Quota | undefined, diskBytes = 1e9) {
-  const stage = new Scene(seed, [images.slice(0, 2), others])
+function scene(
+  seed: number,
+  others: readonly Image[],
+  quota: Quota | undefined,
+  diskBytes = 1e9,
+  ofDeleted: readonly Image[] = [],
+) {
+  const stage = new Scene(seed, [[...images.slice(0, 2), ...ofDeleted], others])
   const [host] = stage.hosts as [ImageHost]
   const { chunks, manifests, sim } = host.peer
   const disks = new SimDisks(stage.stage.world, { chunks, manifests })
@@ -39,6 +47,7 @@ function scene(seed: number, others: readonly Image[], quota: Quota | undefined,
     references: () =>
       ownersByImage([
         ...disks.keptCopies().map(keptReference),
+        { kind: 'deleted', name: 'data', images: ofDeleted.map(({ manifest }) => manifest.image) },
         { kind: 'pin', images: host.pins.list().map(({ image }) => image) },
       ]),
     mustSurvive: () => new Set(),
@@ -60,7 +69,22 @@ function scene(seed: number, others: readonly Image[], quota: Quota | undefined,
     })
   }
   const garbage = new GarbageCollection({ chunks, manifests, gateway: nothingOutside(stage.stage.world) })
-  const storage = new StorageQuota({ ...ports, disk, measureDisk, quota }, kept, garbage)
+  // Each of these images stands for a deleted volume, the oldest first.
+  const deleted = (): Deleted[] =>
+    ofDeleted
+      .map(({ manifest }) => manifest.image)
+      .filter((image) => manifests.has(image))
+      .map((image) => ({
+        pool: 'default',
+        images: () => [image],
+        giveUp: () => waitFor((done) => manifests.remove(image, done)),
+      }))
+  const deletedRoom = new DeletedRoom({ ...ports, disks: {}, facts, garbage, deleted })
+  const storage = new StorageQuota(
+    { ...ports, deletedRoom, storePool: 'default', disk, measureDisk, quota },
+    kept,
+    garbage,
+  )
   const reserve = (bytes: number): Outcome<Reservation> | undefined => {
     const answers: Outcome<Reservation>[] = []
     storage.reserve('image x', bytes, (outcome) => answers.push(outcome))
@@ -111,6 +135,15 @@ test('kept copies are deleted when space is needed, the oldest first, and no mor
   t.false(isComplete(host, images[0] as Image), 'its image is deleted with it')
   t.true(isComplete(host, images[1] as Image))
   t.is(kept.bytes(), 4 * KIB)
+})
+
+test('deleted data is given up after the kept copies, the oldest first, and only if that frees enough', (t) => {
+  const { reserve, disks, host } = scene(7, images, { bytes: 110 * KIB }, 1e9, images.slice(2))
+  const left = () => [disks.keptCopies().length, ...images.slice(2).map((each) => isComplete(host, each))]
+  t.like(reserve(130 * KIB), { ok: false, failure: { code: 'QUOTA' } })
+  t.deepEqual(left(), [2, true, true])
+  t.true(reserve(75 * KIB)?.ok)
+  t.deepEqual(left(), [0, false, true])
 })
 
 test('no kept copy is deleted when all of them would not free enough', (t) => {

@@ -103,7 +103,7 @@ test('replicas resume after a cut, and only their holder deletes them', (t) => {
     failure: { code: 'USAGE' },
   })
   t.true(protect(mesh, { keep: '1s' }).ok)
-  t.true(mesh.typed('aa-1', 'vm.delete', { name: 'web' }).ok)
+  t.true(mesh.typed('aa-1', 'vm.delete', { name: 'web', purge: true }).ok)
   mesh.run(32_000)
   t.deepEqual(held(mesh, id).slice(0, before.length), [...before])
   t.deepEqual(held(mesh, id, 'aa-1'), [])

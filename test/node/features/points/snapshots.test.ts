@@ -140,7 +140,7 @@ test('a host without its group makes snapshots; they are deleted with their VM, 
   mesh.run(10_000)
   mesh.value('aa-2', 'image.prune', { force: true, dryRun: false })
   mesh.done('aa-2', 'vm.restore', { name: 'web', point: 'snap1' })
-  mesh.value('aa-2', 'vm.delete', { name: 'web', force: false })
+  mesh.value('aa-2', 'vm.delete', { name: 'web', force: false, purge: true })
   mesh.until('its points are deleted', () => mesh.context('aa-2').points.holdings.of(id).length === 0, 40_000)
   mesh.run(100)
   t.true(images() <= before)
