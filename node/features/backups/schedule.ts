@@ -235,8 +235,8 @@ function* backUp(
   const point = yield* volume === undefined
     ? capture(context, job, vm)
     : fetchVolume(context, job, vm, volume)
-  const work = store(context, job, subject, point, followed)
-  return yield* inSlot(context, subject.rule.to, subject.turn.isFirst ? 'first' : 'later', work, job)
+  const kind = subject.turn.isFirst ? 'first' : 'later'
+  return yield* inSlot(context, subject.rule.to, kind, store(context, job, subject, point, followed), job)
 }
 
 /** Writes a scheduled backup, and deletes the backups that it makes expire. */
