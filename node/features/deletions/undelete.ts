@@ -61,8 +61,9 @@ export const UNDELETE = {
     const deleted = findDeleted(context, { kind: 'volume', all, typed }, 'newest')
     const { id, volume } = deleted
     if (volume.host !== undefined) yield* atKeeper(context, call, id, volume.host)
-    const change = changeSite(context, { kind: 'volume-undelete', id }, dryRun)
-    if (!(yield* context.deletedData.whileKept(deleted, change))) refuseGivenUp(volume.name)
+    const command = { kind: 'volume-undelete', id } as const
+    if (!(yield* context.deletedData.whileKept(deleted, changeSite(context, command, dryRun))))
+      refuseGivenUp(volume.name)
     if (!dryRun) context.ports.events.record('volume-undeleted', { volume: volume.name })
     return viewOf(context, deleted)
   },
@@ -112,8 +113,10 @@ function* commit(
   // The rehearsal comes first, so that a refusal takes no address and changes nothing in the mesh's log.
   yield* changeSite(context, command, true)
   if (dryRun) return refuseIf(whyNoAddresses(context, vm))
-  const propose = withAddresses(context, vm, (addresses) =>
-    changeSite(context, { ...command, ...(addresses && { addresses }) }, false),
+  yield* context.moves.siteTies.join(
+    vm,
+    withAddresses(context, vm, (addresses) =>
+      changeSite(context, { ...command, ...(addresses && { addresses }) }, false),
+    ),
   )
-  yield* context.moves.siteTies.join(vm, propose)
 }
