@@ -184,8 +184,11 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
     }
   },
   'backup restore': (args) => restore(args.rest.slice(1), args),
-  // The command creates the VMs that the mesh lacks, and changes no other.
-  'site restore': () => ({ about: [] }),
+  // The command creates the VMs that the mesh lacks, barred until its last step, and changes no other.
+  'site restore': () => ({
+    about: ({ spec }) => spec.barred?.startsWith('it was restored') === true,
+    touches: /^(barred|wanted)$/,
+  }),
   'backup prune': ({ rest }) => ({ about: rest.slice(1), destroys: /^backups/ }),
   'vm failover': ({ flag, rest }) => ({
     about: rest.length > 0 ? rest : lastSeenOn(flag('host')),

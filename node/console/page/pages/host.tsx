@@ -31,6 +31,7 @@ const USES: Readonly<Record<Answer<'df'>[number]['kind'], string>> = {
   vm: 'VM',
   standby: 'Standby of',
   kept: 'Kept disks of',
+  deleted: 'Deleted',
   'shared-base': 'Shared base',
   points: 'Recovery points',
   images: 'Images',
