@@ -80,6 +80,8 @@ const FROM_ANYWHERE: Questions = {
   'job.page': [{ ofSite: true }, 'ok'],
   'owner-key.show': [{}, 'NOT_FOUND'],
   'owner-key.set': [{ key: 'A'.repeat(43), dryRun: true }, 'ok'],
+  'site.protect': [{ changes: {}, dryRun: true }, 'ok'],
+  'backup.coverage': [{}, 'ok'],
   'policy.show': [{}, 'ok'],
   'policy.apply': [{ policy: {}, dryRun: true }, 'ok'],
   'policy.rollback': [{ version: 9 }, 'NOT_FOUND'],

@@ -26,6 +26,7 @@ import { ownQueue, queued } from './queue-checks.ts'
 import {
   type Check,
   demand,
+  demandSite,
   deny,
   hasProject,
   hasSite,
@@ -139,6 +140,7 @@ const deleted = (kind: DeletedKind): Check<Params<'vm.undelete'>> =>
       context,
       params.site ?? (VM_ID.test(params.name) ? homeNameOf(context, params.name) : undefined),
     )
+    demandSite(request, site.name)
     const all = yield* askSite(context, site, 'deleted.here', { kind })
     const named = all.filter(({ id, name }) => [id, name].includes(params.name))
     const own = named.filter(({ project }) => hasVm(request, { project, site: site.name }))

@@ -56,6 +56,7 @@ test('the requests and answers of a simulated peer fit', (t) => {
     ['vm.move', { name: 'web', to: 'bb-1' }],
     ['project.create', { name: 'office' }],
     ['recovery-key.set', { key: `AAAAC3NzaC1lZDI1NTE5AAAAI${'A'.repeat(43)}` }],
+    ['owner-key.set', { key: 'A'.repeat(43) }],
     // `site.prices` has no answer while the site has no prices.
     ...lists.filter((method) => method !== 'site.prices').map((method) => [method, {}] as const),
     ['vm.delete', { name: 'db' }],

@@ -39,7 +39,7 @@ const OPEN_COMMANDS = {
   'it lets a site receive replicas, which needs no signature': 'site-return',
   'the site has no peers': 'site-remove',
   'networks belong to the mesh: threats.md':
-    'network-create network-delete rule-add rule-remove rule-default',
+    'network-create network-restore network-delete rule-add rule-remove rule-default',
   'a quota stops no VM: threats.md': 'project-create project-set project-delete',
   'the site checks the signature of what it names': 'fleet-publish fleet-step fleet-keepers queue-add',
   'the site keeps its VMs, and its record of the fleet': 'fleet-delete',

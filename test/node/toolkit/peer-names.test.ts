@@ -75,12 +75,12 @@ test('a drain says which VMs a peer holds, and does not succeed in a site that c
 
 test('a failure names its peer, although the log of the mesh was dropped during the request', (t) => {
   const mesh = new Mesh()
-  mesh.running('web', 'bb-1')
+  const web = mesh.running('web', 'bb-1')
   mesh.run(5_000)
   mesh.host('bb-1').cutPower()
   const { agreement, rpc } = mesh.context('aa-1')
   let message = ''
-  rpc.callLocal('vm.pause', { name: 'bb/web' }, (outcome) => {
+  rpc.callLocal('vm.pause', { name: web }, (outcome) => {
     if (!outcome.ok) message = errorEnvelope(outcome.failure, '').message
   })
   mesh.run(100)
