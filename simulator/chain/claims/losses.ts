@@ -56,7 +56,9 @@ async function compare(chain: Chain, { loss, vm, write }: Promised): Promise<voi
       .vms()
       .values()
       .find(({ host, id, record }) => !shops.dead.has(host) && (id === vm.id || record.name === forkOf(vm)))
-  if (vm.spec.policy === 'pinned') await unpin(chain, vm)
+  if (vm.spec.policy === 'pinned') await release(chain, vm, '--policy autonomous')
+  if (loss.from === 'standby' && vm.spec.placement?.require?.some((rule) => rule.startsWith('host!=')))
+    await release(chain, vm, '--require none')
   const refusals: string[] = []
   for (const [at, line] of waysBack(chain, vm, loss)) {
     if (heir() !== undefined) break
@@ -85,12 +87,12 @@ async function typeAsAdvised(chain: Chain, at: SimHost, line: string): Promise<s
   return (await chain.type(at, line)).err
 }
 
-/** Does what the refusal to take over a pinned VM advises, and first what the refusal of that advises. */
-async function unpin(chain: Chain, { address, site }: Vm): Promise<void> {
+/** Drops the setting that forbids a VM's takeover, and first does what the refusal of that advises. */
+async function release(chain: Chain, { address, site }: Vm, flag: string): Promise<void> {
   const { shops, terminals } = chain
   const [survivor] = shops.up(site)
   if (survivor === undefined) return
-  const line = `vm set ${address} --policy autonomous`
+  const line = `vm set ${address} ${flag}`
   if (!(await chain.type(survivor, line)).err.includes('godwit raft recover')) return
   recoverLog(shops, survivor, siteGroupOf({ siteName: site }))
   await terminals.sleep(LOST_MS)
@@ -106,11 +108,15 @@ function waysBack(chain: Chain, vm: Vm, { from }: Loss): [SimHost, string][] {
   const [survivor] = chain.shops.up(site)
   const sites = [...new Set([survivor ?? office, ...chain.shops.up()].map(({ terms }) => terms.site))]
   const fork = `--as ${forkOf(vm)}`
+  // A copy from a backup is made at the site where the command is typed, and the VM's rules may exclude the office.
+  const desks = new Set([office, ...sites.flatMap((each) => chain.shops.up(each).slice(0, 1))])
   if (from === 'backup')
-    return placesByAge(chain, id).map((place) => [
-      office,
-      `backup restore ${place} ${address} ${fork} --plain --yes`,
-    ])
+    return placesByAge(chain, id).flatMap((place) =>
+      [...desks].map((at): [SimHost, string] => [
+        at,
+        `backup restore ${place} ${address} ${fork} --plain --yes`,
+      ]),
+    )
   return [
     [survivor ?? office, `vm failover ${address} --force --yes`],
     ...sites.map((to): [SimHost, string] => [
