@@ -41,7 +41,10 @@ export function bury(state: SiteState, tombstone: Tombstone): void {
 /** Lists a VM as one that can be undeleted. If the list is full, its oldest VM is purged. */
 export function keepDeleted(state: SiteState, vm: SiteVm, atMs: number): void {
   const { deletion, disks, epoch, host, id, origin, version } = vm
-  const record = { ...recordOf(vm), spec: withheldText(deletion?.spec ?? vm.spec) }
+  // The volumes have left the spec during the deletion. Any other change of that time stays.
+  const { disks: named, removedDisks } = JSON.parse(deletion?.spec ?? vm.spec) as Record<string, unknown>
+  const spec = JSON.stringify({ ...(JSON.parse(vm.spec) as object), disks: named, removedDisks })
+  const record = { ...recordOf(vm), spec: withheldText(spec) }
   const kept = {
     ...record,
     id,
