@@ -423,7 +423,8 @@ export class Guests {
       proposeWish: (vm, { atMs, kill, wanted }) =>
         propose(`wish ${vm}`, { kind: 'vm-want', vm, wanted, kill, askedMs: atMs, isWish: true }),
       proposeGone: (vm, epoch, keepsDisks) => {
-        const kept = keepsDisks && { keptMs: Math.round(this.#deps.observation().time().nowMs) }
+        const isListed = keepsDisks && site.level >= PROTECTED_SITES
+        const kept = isListed && { keptMs: Math.round(this.#deps.observation().time().nowMs) }
         propose(`gone ${vm}`, { kind: 'vm-gone', vm, epoch, ...kept })
       },
       changed: () => {

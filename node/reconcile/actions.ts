@@ -14,7 +14,7 @@ import { areDisksOf, areOutOfReach, type DiskMatch, DISKS_LOST, grownTo } from '
 import { startsEarly } from '../vm/record.ts'
 import { isOfProgram } from '../vm/runtimes.ts'
 import { specOf } from '../vm/spec/stored-spec.ts'
-import type { KeptCopyDetails } from '../drivers/disks.ts'
+import { type KeptCopyDetails, lookUpDisks } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Guests, Machine, MachineConfig } from '../drivers/guests.ts'
 import { isWithheld } from '../vm/user-data/withheld-user-data.ts'
@@ -128,10 +128,13 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
   *remove(local, ports) {
     const { vm, grant } = local
     // The workload of a driver program has no disks here that could wait for an undelete.
-    const keepsDisks = grant?.keepsDisks === true && !isOfProgram(specOf(grant))
+    const isUndoable = grant?.keepsDisks === true && !isOfProgram(specOf(grant))
+    // Disks in a folder that is not mounted keep their record, so that they are purged when the folder is back.
+    const keepsDisks = isUndoable || (grant !== undefined && lookUpDisks(ports.disks, vm) === 'unknown')
     if (!keepsDisks) yield* waitFor((done) => ports.disks.remove(vm, done))
     // The synchronous copy from which the VM was just taken over would end with the VM, so it becomes the disks first.
-    else if (!ports.disks.has(vm) && isFromCopy(grant, ports.deps)) yield* attempt(prepareDisks(local, ports))
+    else if (isUndoable && !ports.disks.has(vm) && isFromCopy(grant, ports.deps))
+      yield* attempt(prepareDisks(local, ports))
     yield* endGrant(local, ports, keepsDisks)
     if (grant !== undefined) ports.deps.proposeGone(vm, grant.epoch, keepsDisks)
   },
