@@ -57,7 +57,7 @@ export const formerHost: Relation<Params<'point.follow'>> = (
 export const writer: Relation<{ name: string }> = (context, { name }, from) => isWriterOf(context, name, from)
 
 /** Whether a rule of this site, or of one of its VMs, names the peer as the writer of backups. */
-export const setupWriter: Relation<unknown> = (context, _, from) =>
+export const setupWriter: Relation = (context, _, from) =>
   backupRulesOf(context.agreement.site.state).some(({ via }) => meansPeer(context, via, from))
 
 /**

@@ -53,7 +53,7 @@ export function repositoryAt(context: Context, place: string) {
     lastDrill: (vm: string) => waitFor<Drill | undefined>((done) => port.lastDrill(place, vm, done)),
     noteDrill: (vm: string, drill: Drill) => waitFor((done) => port.noteDrill(place, vm, drill, done)),
     setups: (site?: string) => waitFor<SetupVersion[]>((done) => port.setups(place, site, done)),
-    readSetup: (version: SetupVersion) => waitFor<unknown>((done) => port.readSetup(place, version, done)),
+    readSetup: (version: SetupVersion) => waitFor((done) => port.readSetup(place, version, done)),
     writeSetup: (version: SetupVersion, content: object) =>
       waitFor((done) => port.writeSetup(place, version, content, done)),
     sealedKey: (owner: string, login?: Login) =>

@@ -10,12 +10,9 @@
  * Invariant: no record holds a secret in a form that the repository's writer can open.
  */
 import { createHmac, hash } from 'node:crypto'
-import { z } from 'zod'
-import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
-import { issuedAddresses } from '../../../protocols/networks.ts'
+import type { z } from 'zod'
 import { type Routine, routineOf, waitFor } from '../../base/routine.ts'
 import type { SealingKeys } from '../../reconcile/host-secrets.ts'
-import { shaped } from '../../rpc/operations/points.ts'
 import { networksOf } from '../../state/networks.ts'
 import { holdersFor } from '../../state/replica-targets.ts'
 import type { SiteVm } from '../../state/site.ts'
@@ -27,27 +24,7 @@ import { bytesOfPublic, sealForOwner } from '../../vm/user-data/owner-key.ts'
 import { splitSealed } from '../../vm/user-data/sealed-user-data.ts'
 import type { Context, Handlers } from './context.ts'
 import { PARTS } from './parts.ts'
-
-const named = z.array(z.object({ id: z.string(), name: z.string() }))
-
-export const siteRecord = z.object({
-  hosts: named,
-  vms: named,
-  otherSites: z.array(z.string()),
-  parts: z.record(z.string(), z.unknown()),
-})
-
-export const hostRecord = z.object({ sealed: z.string() })
-
-export const vmRecord = z.object({
-  spec: z.string().max(SPEC_BYTES_MAX),
-  wanted: z.enum(['running', 'stopped']),
-  addresses: shaped(issuedAddresses),
-  /** The other sites that hold replicas of the VM, and so could start it. */
-  elsewhere: z.array(z.string()),
-  hasSecrets: z.boolean(),
-  secrets: z.string().optional(),
-})
+import type { siteRecord, vmRecord } from './shapes.ts'
 
 /** A record as it is now. `content` seals anew at each call, so only the digest tells whether anything has changed. */
 type Draft = {

@@ -22,7 +22,7 @@ import { reclaimed } from '../networks/former-addresses.ts'
 import type { Context, Handlers } from './context.ts'
 import { byHand, lost, type Part, type Restoring, type Step, toRestore } from './part.ts'
 import { PARTS } from './parts.ts'
-import { hostRecord, vmRecord } from './records.ts'
+import { hostRecord, vmRecord } from './shapes.ts'
 import { savedSetup } from './saved-setup.ts'
 import { type SavedVm, savedVms, shouldRun, specHere, stepOf } from './vms.ts'
 
@@ -43,7 +43,7 @@ export const SITE_RESTORE = {
       at: new Date(setup.atMs).toISOString(),
       otherSites: isNewMesh ? setup.otherSites : [],
       hosts: setup.hosts,
-      steps: steps.map(({ run: _, ...step }) => step),
+      steps: steps.map(({ run: _run, ...step }) => step),
       vms: vms.flatMap((vm) => {
         const live = specHereOf(context, vm)
         const isMissing = vm.live === undefined && vm.backup !== undefined

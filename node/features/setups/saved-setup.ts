@@ -7,7 +7,7 @@ import { listed } from '../../base/text.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { repositoryAt } from '../backups/repository.ts'
 import type { Context } from './context.ts'
-import { siteRecord } from './records.ts'
+import { siteRecord } from './shapes.ts'
 
 /** A record with what its writer has added: the mesh's id, the site's name, and the writer's path of the repository. */
 const stored = z.object({ mesh: z.string(), site: z.string(), place: z.string(), record: z.unknown() })

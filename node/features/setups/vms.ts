@@ -17,7 +17,7 @@ import { isSameMachine } from '../../vm/twins.ts'
 import type { Context } from './context.ts'
 import { byHand, kept, lost, type Restoring, type Step } from './part.ts'
 import { writtenHere } from './parts/rules.ts'
-import { vmRecord } from './records.ts'
+import { vmRecord } from './shapes.ts'
 
 export type SavedVm = {
   readonly id: string

@@ -31,11 +31,11 @@ function deskOf(t: ExecutionContext, stage: Stage) {
     contextOf,
     write: (text: string) => stamp(volume('data'), text),
     read: () => stampOn(volume('data')),
-    async create(name: string, host: string, flags = ''): Promise<string> {
+    create: async (name: string, host: string, flags = ''): Promise<string> => {
       await run(`vm create ${name} --image guest --host ${host} ${flags}`.trim())
       return (await shown(name)).vm.id
     },
-    async deleted(kind = 'vm'): Promise<string[]> {
+    deleted: async (kind = 'vm'): Promise<string[]> => {
       const { items } = JSON.parse(await run(`${kind} deleted --json`)) as { items: DeletedView[] }
       return items.map(({ name }) => name)
     },
@@ -47,12 +47,12 @@ function deskOf(t: ExecutionContext, stage: Stage) {
           ? terms.name
           : []
       }),
-    async lose(host: string): Promise<void> {
+    lose: async (host: string): Promise<void> => {
       stage.cluster.host(host).cutPower()
       for (let turn = 0; turn < 8; turn++) await stage.linger()
     },
     /** Lets a host believe that it has run for so much longer. */
-    age(host: string, ms: number): void {
+    age: (host: string, ms: number): void => {
       const { holdings } = contextOf(host).points
       const uptimeMs = holdings.uptimeMs.bind(holdings)
       holdings.uptimeMs = () => uptimeMs() + ms

@@ -448,7 +448,7 @@ test('a log that has lost a deletion learns it from the host, and the volume is 
     shop.context(shop.at).agreement.proposeSite({ kind: 'vm-delete', vm: shop.named().id }, () => {})
     shop.until('it is gone', () => shop.named() === undefined)
     // A host reports no terms of a deletion, so the recovered log does not know which VM has freed the volume.
-    volumes = shop.state.volumes?.map(({ freedBy: _, ...volume }) => structuredClone(volume))
+    volumes = shop.state.volumes?.map(({ freedBy: _freedBy, ...volume }) => structuredClone(volume))
   })
   t.deepEqual(Object.keys(shop.state.vms), [])
   t.deepEqual<unknown, unknown>(shop.state.volumes, volumes)

@@ -192,7 +192,7 @@ test.serial('in a new mesh, a VM that another site could run stays off until it 
 test.serial('a site comes back into the mesh that has survived it, whose set-up wins', async (t) => {
   const lab = new Homelab(t, 1, [{ name: 'parents', peers: 3 }, HOME])
   const type = lab.type.bind(lab)
-  lab.type = (line, code, at = 'home-1') => type(line, code, at)
+  lab.type = (line, code, at?: string) => type(line, code, at ?? 'home-1')
   await furnish(lab)
   lab.type = type
   const before = networkAt(lab, 'home-1')
