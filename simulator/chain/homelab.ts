@@ -40,6 +40,8 @@ export async function loseHomelab(chain: Chain): Promise<void> {
     await type(site, `vm protect ${site}/${VM} --replica ${other} --rpo 30s`)
   }
   await terminals.sleep(SETTLE_MS)
+  // A rollout may have created its VM meanwhile. The other site must learn of its deletion before the loss.
+  if (await clearSites(chain, [OFFICE, friend])) await terminals.sleep(SETTLE_MS)
   const voters = shops.cluster.voters('mesh', hostAt(OFFICE))
   const isAtOffice = 2 * voters.filter(({ terms }) => terms.site === OFFICE).length >= voters.length
   const [lost, left] = isAtOffice ? [OFFICE, friend] : [friend, OFFICE]
@@ -110,12 +112,18 @@ export async function loseHomelab(chain: Chain): Promise<void> {
   }
 }
 
-/** Deletes the VMs with replicas that the week has left at these sites, because the other site may be unable to run them. */
-async function clearSites(chain: Chain, sites: readonly string[]): Promise<void> {
+/**
+ * Deletes the VMs with replicas that the week has left at these sites, because the other site may be unable to run them.
+ * Returns whether there were any.
+ */
+async function clearSites(chain: Chain, sites: readonly string[]): Promise<boolean> {
   const { shops } = chain
   const office = shops.cluster.host(`${OFFICE}-1`)
   const isHeld = (id: string): boolean =>
     shops.up().some(({ node }) => node?.context.points.holdings.of(id).some(({ role }) => role === 'replica'))
-  const vms = [...shops.vms().values()].filter(({ id, site }) => sites.includes(site) && isHeld(id))
+  const vms = [...shops.vms().values()].filter(
+    ({ id, record, site }) => sites.includes(site) && record.name !== VM && isHeld(id),
+  )
   for (const { address } of vms) await chain.type(office, `vm delete ${address} --yes`)
+  return vms.length > 0
 }
