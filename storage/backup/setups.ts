@@ -3,7 +3,7 @@
  * (docs/reference/backup-format.md). Neither kind refers to blobs, and no prune deletes them.
  */
 
-/** One stored state of one subject of a site's set-up, such as the site itself, a host or a VM. */
+/** A version is one stored state of one subject of a set-up, such as the site itself, a host or a VM. */
 export type SetupVersion = {
   /** The id of the site. */
   readonly site: string

@@ -31,7 +31,7 @@ const stored = codec('backup ping', shape)
 type Ping = Of<typeof shape> & {
   /** Whether a turn has ended since the last look at the run. */
   isDue: boolean
-  /** For each VM and volume, the time at which its newest backup at the last call was stored. */
+  /** This map has, for each VM and volume, when the newest backup that the last call covered was stored. */
   reported: ReadonlyMap<VmId, number | undefined>
   failures: number
 }

@@ -7,7 +7,7 @@ import type { RestoreStep } from '../../rpc/operations/setups.ts'
 import type { Context } from './context.ts'
 import type { SavedSetup } from './saved-setup.ts'
 
-/** One thing of a set-up. `run` brings it back, and may return a note. Only a step whose action is `restore` has it. */
+/** A step stands for one thing of a set-up. `run` brings it back, and may return a note. Only a step whose action is `restore` has it. */
 export type Step = RestoreStep & { readonly run?: () => Routine<string | void> }
 
 export type Restoring = Pick<Params<'setup.restore'>, 'laptopKeys' | 'path'> & {

@@ -7,7 +7,7 @@ export type Filesystem = {
   /** The name that libguestfs has for the device, such as /dev/sdb1. */
   readonly device: string
   readonly type: string
-  /** Its other names, in the form of fstab: `UUID=…`, `LABEL=…`, `/dev/mapper/…`. */
+  /** The file system's other names, as fstab writes them: `UUID=…`, `LABEL=…`, `/dev/mapper/…`. */
   readonly names: readonly string[]
 }
 

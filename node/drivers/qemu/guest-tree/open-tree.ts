@@ -157,7 +157,7 @@ async function openContainer({ appliance, disks, order }: Context): Promise<Gues
   }
   const home = `/disks/${CHANGES_SLOT}${sidecar === undefined ? '' : `/sidecars/${sidecar}`}`
   const hasRun = appliance.hasDisk(CHANGES_SLOT)
-  // Without its changes, the image would show old files in place of the container's.
+  // If the container's changes are not mounted, its image would show old files in their place.
   const isKnown = hasRun || (await appliance.isBlank(`${disks.drives[CHANGES_SLOT]}`))
   if (!isKnown || !(await appliance.mountOverlay(member.slot, hasRun ? home : undefined)))
     throw refused(
