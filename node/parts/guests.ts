@@ -212,6 +212,7 @@ export class Guests {
     })
     this.deletedData = new DeletedData({
       ...ports,
+      self,
       agreement,
       storePool,
       vms,

@@ -16,12 +16,16 @@ import { recordOf } from '../../protocols/vm-record.ts'
 import { withheldText } from '../vm/user-data/withheld-user-data.ts'
 import { projectOf } from './access/projects.ts'
 import { devicesOf, vmsAt, whyHeld } from './devices.ts'
-import type { DeletedVm, SiteState, SiteVm, Tombstone } from './site.ts'
+import { type DeletedVm, type SiteState, type SiteVm, type Tombstone, tombstoneOf } from './site.ts'
 import { agreedSpec } from './vm-spec.ts'
 import { isTaken, recordNamed, renamedIn, volumesOf } from './volumes.ts'
 
 export const deletedVm = ({ deletedVms }: SiteState, id: VmId): DeletedVm | undefined =>
   deletedVms?.find((each) => each.id === id)
+
+/** Whether the log has neither a VM nor its deletion, as after a recovery from before the VM was created. */
+export const isUnheardOf = (state: SiteState, id: VmId): boolean =>
+  (state.vms[id] ?? tombstoneOf(state, id) ?? deletedVm(state, id)) === undefined
 
 /** Whether a VM's spec forbids its deletion. The validation of log entries does not cover this key. */
 export const isLocked = (vm: { readonly spec: string }): boolean =>
@@ -38,14 +42,14 @@ export function bury(state: SiteState, tombstone: Tombstone): void {
   state.tombstones = all.length > TOMBSTONES_MAX ? all.toSpliced(Math.max(0, oldest), 1) : all
 }
 
-/** Lists a VM as one that can be undeleted. If the list is full, its oldest VM is purged. */
+/** Keeps the last record of a VM whose host has ended its guest and kept its disks. */
 export function keepDeleted(state: SiteState, vm: SiteVm, atMs: number): void {
   const { deletion, disks, epoch, host, id, origin, version } = vm
   // The volumes have left the spec during the deletion. Any other change of that time stays.
   const { disks: named, removedDisks } = JSON.parse(deletion?.spec ?? vm.spec) as Record<string, unknown>
   const spec = JSON.stringify({ ...(JSON.parse(vm.spec) as object), disks: named, removedDisks })
   const record = { ...recordOf(vm), spec: withheldText(spec) }
-  const kept = {
+  listDeleted(state, {
     ...record,
     id,
     disks,
@@ -54,9 +58,13 @@ export function keepDeleted(state: SiteState, vm: SiteVm, atMs: number): void {
     ...(origin && { origin }),
     ...(version && { version }),
     atMs,
-  }
+  })
+}
+
+/** Lists a VM as one that can be undeleted. If the list is full, its oldest VM is purged. */
+export function listDeleted(state: SiteState, deleted: DeletedVm): void {
   const earlier = state.deletedVms ?? []
-  state.deletedVms = [...earlier, kept]
+  state.deletedVms = [...earlier, deleted]
   if (earlier.length === DELETED_MAX) purge(state, earlier[0] as DeletedVm)
 }
 

@@ -193,7 +193,7 @@ const vmShape = record(
   }),
 )
 /** The last record of a VM that can be undeleted (deletions.ts). `atMs` is for people, because clocks jump. */
-const deletedVmShape = record(
+export const deletedVmShape = record(
   withVmRecord({
     id: vmId,
     spec,

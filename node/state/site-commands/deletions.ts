@@ -9,9 +9,9 @@ import { itself, OPERATOR } from '../access/proposers.ts'
 import { overQuota } from '../access/quotas.ts'
 import { noRoom } from '../capacity.ts'
 import { siteRow } from '../commands.ts'
-import { deletedVm, forgetDeletion, purge, undeleted } from '../deletions.ts'
+import { bury, deletedVm, forgetDeletion, isUnheardOf, listDeleted, purge, undeleted } from '../deletions.ts'
 import { generationOf } from '../recovery.ts'
-import type { SiteVm } from '../site.ts'
+import { deletedVmShape, type SiteVm } from '../site.ts'
 import { brokenAtHost } from '../ties.ts'
 import { changeRecord } from '../vm-changes.ts'
 import { full, hasEpoch, nameTaken } from './checks.ts'
@@ -48,6 +48,19 @@ export const DELETIONS = {
       // The version counts the end of `deleting`, so that a recovered log does not delete the VM again (merge-record.ts).
       changeRecord(state, vm, { addresses, deleting: false, spec }, at)
       return ok(vm.epoch)
+    },
+  }),
+
+  /** Lists a deleted VM again that a recovered log has lost altogether. Its host still has the disks. */
+  'present-deletion': siteRow({ host: peerId, deleted: deletedVmShape })({
+    level: PROTECTED_SITES,
+    by: itself('host'),
+    uncommitted: 'dropped',
+    apply(state, { deleted, host }) {
+      if (!isUnheardOf(state, deleted.id)) return ok(undefined)
+      bury(state, { vm: deleted.id, epoch: deleted.epoch })
+      listDeleted(state, { ...deleted, host })
+      return ok(undefined)
     },
   }),
 

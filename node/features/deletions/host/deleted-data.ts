@@ -5,17 +5,20 @@
  *   it has run for DELETED_KEEP_MS since then     gives the data up, and then tells the site's log
  *   something else needs the room                 does the same, the oldest first (images/store/deleted-room.ts)
  *   a log says that the VM is purged              deletes its disks, its snapshots, and the disks kept from earlier stays
+ *   a recovered log has lost the VM altogether    presents the deletion, so that commands reach the VM again
  *
  * Invariants: no replica is deleted, and nothing that may be the only data of a volume. Room is given up without a
  * quorum. Ages count the time for which this peer has run, so that no wrong clock ends a deletion early.
  */
+import type { Clock } from '../../../../protocols/clock.ts'
 import { codec } from '../../../../protocols/codec.ts'
 import { compareEpochs, compareHomes, type Epoch, printEpoch } from '../../../../protocols/epoch.ts'
-import type { ImageId, VmId } from '../../../../protocols/ids.ts'
+import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
 import { DELETED_KEEP_MS } from '../../../../protocols/limits.ts'
 import { must } from '../../../../protocols/outcome.ts'
 import { DEFAULT_POOL } from '../../../../protocols/pools.ts'
 import { integer } from '../../../../protocols/shape.ts'
+import { recordOf } from '../../../../protocols/vm-record.ts'
 import { key } from '../../../../storage/keyspace.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import type { Op, Store } from '../../../../storage/store.ts'
@@ -24,10 +27,12 @@ import { attempt, poll, type Routine, waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
+import { isUnheardOf } from '../../../state/deletions.ts'
 import type { SiteCommand } from '../../../state/site-machine.ts'
 import { type DeletedVolume, tombstoneOf } from '../../../state/site.ts'
 import { proposeSite } from '../../../toolkit/logs.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
+import { withheldText } from '../../../vm/user-data/withheld-user-data.ts'
 import type { Deleted } from '../../images/store/deleted-room.ts'
 import { imagesOfCopy, type Reference } from '../../images/store/references.ts'
 import { type Holdings, imagesIn } from '../../points/host/holdings.ts'
@@ -35,9 +40,11 @@ import type { HostVolumes } from '../../volumes/host-volumes.ts'
 
 type Ports = {
   readonly agreement: Agreement
+  readonly clock: Clock
   readonly drivers: Pick<Drivers, 'disks'>
   readonly events: Events
   readonly holdings: Holdings
+  readonly self: PeerId
   readonly store: Store
   readonly storePool: string
   readonly vms: Vms
@@ -123,7 +130,8 @@ export class DeletedData {
     const outcomes = []
     for (const vm of new Set([...known, ...holdings.vms()]))
       if (this.#leftoversOf(vm).length > 0) outcomes.push(yield* attempt(this.sweep(vm)))
-    for (const command of this.#duePurges()) outcomes.push(yield* attempt(proposeSite(this.#ports, command)))
+    for (const command of [...this.#lostDeletions(), ...this.#duePurges()])
+      outcomes.push(yield* attempt(proposeSite(this.#ports, command)))
     // A failure is reported last, so that it holds up no other deletion. A purge that another peer has made first is none.
     for (const outcome of outcomes) if (!outcome.ok && outcome.failure.code !== 'NOT_FOUND') must(outcome)
   }
@@ -176,6 +184,21 @@ export class DeletedData {
     if (home?.isPurged === true && !isClosed()) return (epoch) => compareHomes(epoch, home.epoch) <= 0
     const tombstone = tombstoneOf(state, vm)
     return tombstone?.isPurged === true ? upTo(tombstone.epoch) : undefined
+  }
+
+  #lostDeletions(): SiteCommand[] {
+    const { agreement, clock, self: host, vms } = this.#ports
+    const { generation, leader, state } = agreement.site
+    if (leader === '') return []
+    return vms
+      .deleted()
+      .filter((grant) => (grant.generation ?? 0) < generation && isUnheardOf(state, grant.vm))
+      .map((grant) => {
+        const { disks, epoch, origin, vm: id } = grant
+        const record = { ...recordOf(grant), spec: withheldText(grant.spec), ...(origin && { origin }) }
+        const atMs = Math.round(clock.wallMs() - this.#ageMs(keyOf({ id, epoch })))
+        return { kind: 'present-deletion', host, deleted: { ...record, id, disks, host, epoch, atMs } }
+      })
   }
 
   /** Returns the purges of data that this host has given up. The leader adds those whose time is over, since a host may be gone. */

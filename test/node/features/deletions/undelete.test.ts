@@ -267,3 +267,24 @@ test(
     await run('vm undelete web')
   }),
 )
+
+test(
+  'a deleted VM comes back after its site has restored a log from before the VM',
+  played(async ({ create, deleted, run, stage }, t) => {
+    const host = stage.cluster.host(AT)
+    await stage.ask(AT, 'raft.snapshot.save', { group: 'site', path: '/group.snap' })
+    const id = await create('web', 'harbour-3', '--nic shop')
+    stage.scribble(id)
+    await run('vm stop web')
+    const { disks } = await stage.look(id)
+    await run('vm delete web --yes')
+    for (const each of stage.cluster.hostsOf('harbour')) await stage.end(each.terms.name, 'SIGKILL')
+    host.restoreGroup([...host.snapshots.values()][0] as Uint8Array, () => host.start())
+    await stage.linger()
+    for (const name of ['harbour-2', 'harbour-3']) await stage.start(name)
+    await stage.until('the deletion', async () => (await deleted()).includes('web'))
+    await run('vm undelete web')
+    t.deepEqual((await stage.look(id)).disks, disks)
+    await run('vm start web')
+  }),
+)
