@@ -18,6 +18,7 @@ import { POINT_SCHEDULE } from './points/host/schedule.ts'
 import { SNAPSHOT_OFFERS } from './points/host/following.ts'
 import { DELETED_DATA } from './deletions/host/deleted-data.ts'
 import { KEPT_POINTS } from './points/host/kept-points.ts'
+import { ABANDONED_DRILLS } from './vms/abandoned-drills.ts'
 import { DISK_LABELLING } from './vms/disk-labelling.ts'
 import { VOLUME_CHORES } from './volumes/host-volumes.ts'
 import { DEVICE_RELEASE } from './vms/device-release.ts'
@@ -110,6 +111,7 @@ export const PEER_LOOPS: readonly Loop<Context>[] = [
   UNRECORDED_ARRIVALS,
   INTERRUPTED_JOBS,
   WORK_COMPLETION,
+  ABANDONED_DRILLS,
   DISK_LABELLING,
   REMOVED_HOSTS,
   FLEET_TRACING,

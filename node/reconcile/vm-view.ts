@@ -1,8 +1,10 @@
 /** Computes the state that this host reports for one of its VMs. The functions are pure. */
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
+import type { Grant } from '../../storage/records.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
 import { whyBarred } from '../vm/barred.ts'
+import { isOfDrill } from '../vm/drill-vms.ts'
 import { specOf } from '../vm/spec/stored-spec.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import type { GuestSearch } from './guest-search.ts'
@@ -100,8 +102,9 @@ function reasonFor(local: LocalVm, sources: Sources): Pick<LocalView, 'cause' | 
   return { why: (grant && whyBarred(specOf(grant))?.why) ?? '' }
 }
 
-const isExpendable = (grant: Parameters<typeof agreedSpec>[0]): boolean =>
-  (agreedSpec(grant) as { readonly expendable?: unknown }).expendable === true
+/** The VM of a drill is deleted within minutes, so nobody is advised to protect it. */
+const isExpendable = (grant: Grant): boolean =>
+  isOfDrill(grant) || (agreedSpec(grant) as { readonly expendable?: unknown }).expendable === true
 
 function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
   const marks = {

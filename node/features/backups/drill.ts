@@ -9,9 +9,9 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { attempt, poll, type Routine } from '../../base/routine.ts'
-import type { JobView } from '../../rpc/views.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { findVm } from '../../toolkit/lookup.ts'
+import { drillName } from '../../vm/drill-vms.ts'
 import { createFrom } from '../points/copy.ts'
 import { whyUnsupported, describePoint } from '../points/point-jobs.ts'
 import { readBackup, startVmJob } from './backup-jobs.ts'
@@ -116,9 +116,6 @@ function* testBackup(
   must(deleted)
   return booted
 }
-
-export const drillName = ({ id, subject }: Pick<JobView, 'id' | 'subject'>): string =>
-  `${subject.slice(0, 32)}-drill-${id.slice(-8).toLowerCase()}`
 
 /**
  * Has the VMs of a drill (a test restore of a backup) deleted, and waits for that. The deletion continues if the job

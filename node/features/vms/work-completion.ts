@@ -32,19 +32,7 @@ export const WORK_COMPLETION: Loop<Context> = {
 }
 
 const dueWork = (context: Context): Work[] =>
-  [...context.vms.pendingWork.released(), ...unrecordedDrills(context)].filter(
-    (work) => !awaitsHost(context, work),
-  )
-
-/** Returns the VMs that are left from ended drills of this peer. The data folders of 0.2.0 have only their jobs on record. */
-const unrecordedDrills = ({ agreement, jobs }: Context): Proposal[] =>
-  Object.values(agreement.site.state.vms).flatMap(({ deleting, name, origin }) => {
-    // A VM that an operator has renamed is kept.
-    const hasDrillName = origin && name.endsWith(`-drill-${origin.id.slice(-8).toLowerCase()}`)
-    const job = hasDrillName && !deleting ? jobs.get(origin.id) : undefined
-    const isLeft = (job?.kind === 'drill' || job?.kind === 'site-drill') && job.state !== 'running'
-    return isLeft ? [{ kind: 'drill', origin: job.id, name, images: [] }] : []
-  })
+  context.vms.pendingWork.released().filter((work) => !awaitsHost(context, work))
 
 /** Whether a record of unfinished work waits for the end of a guest, or for the write of a VM's grant. */
 function awaitsHost({ agreement, config, vms }: Context, work: Work): boolean {

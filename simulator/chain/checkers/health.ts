@@ -1,5 +1,5 @@
 /** Finds, from the simulator's ground truth, the VMs that do not run as wanted or are not protected as their spec asks. */
-import { drillName } from '../../../node/features/backups/drill.ts'
+import { drillName } from '../../../node/vm/drill-vms.ts'
 import type { ProblemView } from '../../../node/rpc/views.ts'
 import { stableOf } from '../../../node/state/fleets/mesh-fleets.ts'
 import { parseSpan } from '../../../node/vm/protection/protection.ts'
