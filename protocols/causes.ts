@@ -70,6 +70,8 @@ const PARAMETERS = {
   'site-limited': { site: word, at: word },
   // These codes concern fleets and refused requests.
   'outside-fleet': {},
+  /** A fleet is held at a site whose VMs may come back from a backup. */
+  'awaits-restore': {},
   unproven: {},
   'boot-unseen': {},
   'spec-outdated': {},

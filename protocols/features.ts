@@ -133,8 +133,8 @@ export const FEATURES: readonly Feature[] = [
     level: PROTECTED_SITES,
     name: 'protected sites',
     // This level adds: commands `site-owner`, `site-restore` and `network-restore`, with fields `owner` and `restore` of a site;
-    // the deleted VMs and volumes of a site, with `vm-undelete`, `vm-purge`, `volume-undelete` and `volume-purge`; field
-    // `isPurged` of tombstones and homes; `deletionLock` in a spec.
+    // the deleted VMs and volumes of a site, with `vm-undelete`, `vm-purge`, `present-deletion`, `volume-undelete` and `volume-purge`; field
+    // `isPurged` of tombstones and homes; `lostSite` of a removed host; `deletionLock` in a spec.
     until:
       'backups hold no set-up; a deletion cannot be undone, and `--purge` reaches only the host of the VM; `site restore`, ' +
       '`owner-key` and `--deletion-lock` are refused',

@@ -6,7 +6,7 @@ import { resolve } from 'node:path'
 import { listed } from '../base/text.ts'
 import type { Answer } from '../rpc/operations.ts'
 import type { RestoreStep } from '../rpc/operations/setups.ts'
-import { audienceOf, unseal } from '../vm/user-data/envelope.ts'
+import { audienceOf, type SecretValues, unseal } from '../vm/user-data/envelope.ts'
 import { openAsOwner, publicHalfOf } from '../vm/user-data/owner-key.ts'
 import { openRepository, ownerKeyOf, placeOf } from './commands/backup-access.ts'
 import { START_MS } from './commands/job.ts'
@@ -14,6 +14,7 @@ import { bridgesOf, pairsOf } from './commands/vms/vm-move.ts'
 import { privateFilesOf } from './credentials/private-files.ts'
 import { sealFor } from './credentials/secrets.ts'
 import { envelopeOf, INTERRUPTED, PARTIAL, usage } from './failures.ts'
+import { republish } from './fleet-restoration.ts'
 import { agreed } from './input/confirmation.ts'
 import { localTime, momentOf } from './input/times.ts'
 import { ownSite } from './exact-names.ts'
@@ -67,23 +68,24 @@ export async function restoreSite(session: Session): Promise<number> {
   for (const step of await session.get('setup.restore', { ...restore.chosen, phase: 'before' }))
     addResult(step)
   const failed: string[] = []
+  const failedFleets: string[] = []
   for (const vm of plan.vms) {
-    const step = await restoreVm(restore, vm, maps).catch((error: unknown): RestoreStep => {
-      const { code, message, next } = envelopeOf(error, '')
-      if (code === 'DAEMON_UNREACHABLE') throw error
-      return {
-        kind: 'vm',
-        name: vm.name,
-        action: 'failed',
-        note: next === '' ? message : `${message}; next: ${next}`,
-      }
-    })
+    const step = await restoreVm(restore, vm, maps).catch(failedStep('vm', vm.name))
     if (step === undefined) return INTERRUPTED
     if (step.action === 'failed') failed.push(vm.id)
     addResult(step)
   }
+  for (const { name } of plan.steps.filter(({ action, kind }) => kind === 'fleet' && action === 'restore')) {
+    const { sealed } = await session.get('setup.sealed', { ...restore.chosen, subject: `fleet-${name}` })
+    const step = await republish(session, sealed, (envelope, escrow) =>
+      resealed(restore, envelope, escrow),
+    ).catch(failedStep('fleet', name))
+    if (step === undefined) continue
+    failedFleets.push(name)
+    addResult(step)
+  }
   const isComplete = results.every(({ action }) => action !== 'failed')
-  const rest = { ...restore.chosen, phase: 'after', laptopKeys, failed, isComplete }
+  const rest = { ...restore.chosen, phase: 'after', laptopKeys, failed, failedFleets, isComplete }
   for (const step of await session.get('setup.restore', rest)) addResult(step)
   for (const [name, content] of configs) await writeConfig(session, name, content)
 
@@ -97,6 +99,14 @@ export async function restoreSite(session: Session): Promise<number> {
   )
   return exitOf(steps)
 }
+
+const failedStep =
+  (kind: string, name: string) =>
+  (error: unknown): RestoreStep => {
+    const { code, message, next } = envelopeOf(error, '')
+    if (code === 'DAEMON_UNREACHABLE') throw error
+    return { kind, name, action: 'failed', note: next === '' ? message : `${message}; next: ${next}` }
+  }
 
 const exitOf = (steps: readonly RestoreStep[]): number =>
   steps.some(({ action }) => action === 'failed' || action === 'lost') ? PARTIAL : 0
@@ -157,27 +167,34 @@ async function restoreVm(
   return { ...step, note: [without && `without ${without}`, renamed, stays].filter(Boolean).join('; ') }
 }
 
-async function sealAnew(
-  { chosen, owner, session }: Restore,
-  { id, name }: Plan['vms'][number],
-): Promise<void> {
+async function sealAnew(restore: Restore, { id, name }: Plan['vms'][number]): Promise<void> {
+  const { chosen, owner, session } = restore
   if (owner === undefined)
     return usage(
       "its secrets need the owner's key, so it stays off",
       `the same command with that key; or godwit vm seal ${name}, and godwit vm set ${name} --no-barred`,
     )
   const { sealed = '' } = await session.get('setup.sealed', { ...chosen, subject: `vm-${id}` })
-  const values =
-    unseal(sealed, owner) ??
-    usage("its secrets are sealed for another owner's key", 'the same command with that key')
-  const to = { site: await ownSite(session), project: audienceOf(sealed).project }
-  const envelope = await sealFor(
-    await session.get('peer.list', { fresh: false }),
-    to,
-    values,
+  const secrets = [...opened(restore, sealed).keys()]
+  const envelope = await resealed(restore, sealed)
+  await session.get('vm.seal', { name: `${await ownSite(session)}/${name}`, envelope, secrets })
+}
+
+const opened = ({ owner }: Restore, envelope: string): SecretValues =>
+  (owner && unseal(envelope, owner)) ??
+  usage("its secrets are sealed for another owner's key", 'the same command with that key')
+
+/** Seals the values of an envelope that the owner can open for this site, and for the escrow site if the mesh has it. */
+async function resealed(restore: Restore, envelope: string, escrow?: unknown): Promise<string> {
+  const { session } = restore
+  const to = { site: await ownSite(session), project: audienceOf(envelope).project }
+  const peers = await session.get('peer.list', { fresh: false })
+  return sealFor(
+    peers,
+    { ...to, escrow: peers.find(({ site }) => site === escrow)?.site },
+    opened(restore, envelope),
     session.io.newKey,
   )
-  await session.get('vm.seal', { name: `${to.site}/${name}`, envelope, secrets: [...values.keys()] })
 }
 
 /** Leaves a former host's configuration for review. It is never applied, because it names that host's disks and addresses. */

@@ -217,6 +217,8 @@ const stateShape = record({
         /** Whether a spare has replaced the removed host, which may then run no guest. */
         isReplaced: since(UNATTENDED, optional(boolean)),
         isStolen: since(WAYS_BACK, optional(boolean)),
+        /** The name of the host's site, once that was removed with the host's VMs. */
+        lostSite: since(PROTECTED_SITES, optional(name)),
         labels: formerLabels,
         dropped,
       }),

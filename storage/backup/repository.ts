@@ -57,9 +57,16 @@ export const backup = record({
   point,
   /** The VM's site at the time of the backup. Peers of older releases neither write nor read this field. */
   site: optional(siteName),
-  /** Set in the backup of a free volume, whose point is of no VM (node/features/backups/free-volumes.ts). */
+  /** Set in the backup of a free volume or an image, whose point is of no VM (node/features/backups/free-volumes.ts). */
   volume: optional(
-    record({ name: siteName, project: text(63, 0), sizeMiB: count, isMountable: boolean, dataBytes: count }),
+    record({
+      name: siteName,
+      project: text(63, 0),
+      sizeMiB: count,
+      isMountable: boolean,
+      dataBytes: count,
+      isImage: optional(boolean),
+    }),
   ),
   images: list(storedImage, 256),
   /** The time at which the backup was stored, by the clock of the peer that wrote it. */

@@ -15,7 +15,7 @@ export type SetupVersion = {
   readonly digest: string
 }
 
-export const SUBJECT = /^(site|host-[0-9A-Za-z]{1,64}|vm-[0-9a-z]{8}-[0-9A-Z]{26})$/
+export const SUBJECT = /^(site|fleet-[a-z0-9-]{1,63}|host-[0-9A-Za-z]{1,64}|vm-[0-9a-z]{8}-[0-9A-Z]{26})$/
 export const SETUP_DIGEST = /^[0-9a-f]{16}$/
 const NAME = /^setups\/([0-9a-z]{8})\/([\w-]+)\/(\d{1,15})-(\d{1,15})-([0-9a-f]{16})$/
 

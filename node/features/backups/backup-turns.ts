@@ -14,13 +14,13 @@ import type { Done, Outcome } from '../../../protocols/outcome.ts'
 import { type Backups, silentPlace } from '../../../storage/backup/backups.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import { backoffMs } from '../../base/tasks.ts'
-import type { VolumeRecord } from '../../state/volume-record.ts'
 import { parseSpan } from '../../vm/protection/protection.ts'
 import type { BackupRule } from '../../vm/spec/spec-protection.ts'
 import type { ConfirmedCopy, VmMarks } from '../../vm/vm-marks.ts'
 import { because, type Cause } from '../../../protocols/causes.ts'
 import { forGossip, reasonOf } from '../../base/reasons.ts'
 import { shortened } from '../../base/text.ts'
+import type { Savable } from './free-volumes.ts'
 
 /** The maximum length of a backup's error in the writer's answer and in the event `backup-failed`. */
 const WHY_CHARS_MAX = 500
@@ -46,7 +46,7 @@ type Answer = Whys & {
 export type Subject = {
   readonly vm: VmId
   readonly rule: BackupRule
-  readonly volume?: VolumeRecord | undefined
+  readonly volume?: Savable | undefined
   /** Set while the site's restore is not confirmed. The schedule then deletes no backup. */
   readonly keepsAll?: boolean | undefined
 }
@@ -177,10 +177,12 @@ export class BackupTurns {
     return newestMs === undefined ? undefined : { atMs: newestMs, drilledMs }
   }
 
-  /** Returns the free volumes of this site whose backups fail. */
-  volumeFaults(): { name: string; why: string }[] {
+  /** Returns the free volumes and the images of this site whose backups fail. */
+  volumeFaults(): { kind: string; name: string; why: string }[] {
     return [...this.#asking.values()].flatMap(({ wanted: { volume }, whys }) =>
-      volume === undefined || whys.backup === '' ? [] : { name: volume.name, why: whys.backup },
+      volume === undefined || whys.backup === ''
+        ? []
+        : { kind: volume.isImage ? 'image' : 'volume', name: volume.name, why: whys.backup },
     )
   }
 

@@ -27,7 +27,7 @@ export const BACKUP_COVERAGE = {
         folders: foldersOf(specOf(vm)),
         hasDisks: limitOf(specOf(vm), 'recovery point') === undefined,
       }))
-    const volumes = savableVolumes(state).map(({ name }) => ({ id: volumeIdOf(site, name), name }))
+    const volumes = savableVolumes(state).map(({ name }) => ({ id: volumeIdOf(site, { name }), name }))
     return { site: siteName, rule, vms, volumes }
   },
 } satisfies Handlers

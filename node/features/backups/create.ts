@@ -13,7 +13,6 @@ import type { Backup } from '../../../storage/backup/backups.ts'
 import { positionAfter } from '../../../storage/backup/order.ts'
 import { attempt, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Named } from '../../rpc/call.ts'
-import type { VolumeRecord } from '../../state/volume-record.ts'
 import { homeOf } from '../../state/mesh.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
@@ -34,7 +33,7 @@ import {
 } from '../points/point-jobs.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
 import { notingBackup } from './finding-reports.ts'
-import { nameOfBackup, pointOf } from './free-volumes.ts'
+import { nameOfBackup, pointOf, type Savable } from './free-volumes.ts'
 import { repositoryAt } from './repository.ts'
 import { demandProof } from '../points/proofs.ts'
 import type { Context, Handlers } from './context.ts'
@@ -143,7 +142,7 @@ function* followCapture(context: Context, job: Job, host: PeerId, vm: VmId, free
 }
 
 /** Downloads a free volume, and keeps it on this peer until the job ends. Returns the point that stands for it. */
-export function* fetchVolume(context: Context, job: Job, id: VmId, volume: VolumeRecord): Routine<Point> {
+export function* fetchVolume(context: Context, job: Job, id: VmId, volume: Savable): Routine<Point> {
   const { config, ports, retention } = context
   const atMs = Math.round(ports.clock.wallMs())
   const point = pointOf(id, volume, newUlid(atMs, ports.dice), atMs)

@@ -6,9 +6,11 @@
  * The times of the last backup and the last drill are read from the repository, so neither a restart nor a move shifts
  * the schedule.
  *
- * A site's rule also covers its free volumes (free-volumes.ts). Each peer of the site asks for those, and so can report a failure.
+ * A site's rule also covers its free volumes and images (free-volumes.ts). Each peer of the site asks for those, and so
+ * can report a failure.
  */
 import { describeFailure } from '../../../protocols/errors.ts'
+import { PROTECTED_SITES } from '../../../protocols/features.ts'
 import { siteIdOfVm } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
@@ -18,8 +20,6 @@ import { positionAfter } from '../../../storage/backup/order.ts'
 import { attempt, attemptIsolated, ownRunner, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { homeOf } from '../../state/mesh.ts'
-import type { VolumeRecord } from '../../state/volume-record.ts'
-import { recordNamed } from '../../state/volumes.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
@@ -35,10 +35,11 @@ import { type DueTurn, msOf, type Subject } from './backup-turns.ts'
 import { capture, describeBackup, fetchVolume, predecessors, write } from './create.ts'
 import { drill } from './drill.ts'
 import { speakAgainst } from './findings.ts'
-import { isSaved, savableVolumes, savedFields, VOLUME_PREFIX, volumeIdOf } from './free-volumes.ts'
+import { isSaved, labelOf, type Savable, savableVolumes, savedFields, volumeIdOf } from './free-volumes.ts'
 import { turnEnded } from './pings.ts'
 import { inSlot } from './repository-slots.ts'
 import { repositoryAt } from './repository.ts'
+import { savableImages } from './site-images.ts'
 import type { Context, Handlers } from './context.ts'
 
 const TICK_MS = 1_000
@@ -76,12 +77,18 @@ const rulesOfVms = ({ points, vms }: Context) =>
       (points.ruleOf(grant).backups ?? []).map((rule) => ({ vm: grant.vm, name: grant.name, rule })),
     )
 
-function rulesOfVolumes({ agreement: { site }, config }: Context) {
-  const { backups = [] } = siteRule(site.state.protect)
-  return (backups.length === 0 ? [] : savableVolumes(site.state)).flatMap((volume) => {
-    const named = { vm: volumeIdOf(config.identity.site, volume.name), name: VOLUME_PREFIX + volume.name }
+function rulesOfVolumes(context: Context) {
+  const { backups = [] } = siteRule(context.agreement.site.state.protect)
+  return (backups.length === 0 ? [] : savablesHere(context)).flatMap((volume) => {
+    const named = { vm: volumeIdOf(context.config.identity.site, volume), name: labelOf(volume) }
     return backups.map(({ check: _check, drill: _drill, ...rule }) => ({ ...named, rule, volume }))
   })
+}
+
+function savablesHere({ agreement: { mesh, site }, config, ports }: Context): Savable[] {
+  const hasSetups = Math.min(mesh.level, site.level) >= PROTECTED_SITES
+  const has = (image: string): boolean => hasSetups && ports.manifests.has(image)
+  return [...savableVolumes(site.state), ...savableImages(site.state, config.identity.peer, has)]
 }
 
 function* askWriter(context: Context, { rule, vm, volume }: Subject): Routine<Answer<'backup.tend-volume'>> {
@@ -98,13 +105,18 @@ function* askWriter(context: Context, { rule, vm, volume }: Subject): Routine<An
   }
   const order = { name: vm, rule, ...(context.agreement.site.state.restore && { keepsAll: true }) }
   if (volume === undefined) return yield* ask(context, id, 'backup.tend', order)
-  return yield* ask(context, id, 'backup.tend-volume', { ...order, volume })
+  return yield* ask(context, id, 'backup.tend-volume', {
+    ...order,
+    volume,
+    ...(volume.isImage && { isImage: true }),
+  })
 }
 
-function* isCurrent(context: Context, { content, name }: VolumeRecord): Routine<boolean> {
+function* isCurrent(context: Context, volume: Savable): Routine<boolean> {
   if (!(yield* catchUpBriefly(context, 'site'))) return false
-  const record = recordNamed(context.agreement.site.state, name)
-  return record !== undefined && record.content?.image === content?.image
+  return savablesHere(context).some(
+    (each) => labelOf(each) === labelOf(volume) && each.content?.image === volume.content?.image,
+  )
 }
 
 export const BACKUP_SCHEDULE = {
@@ -116,12 +128,13 @@ export const BACKUP_SCHEDULE = {
     return speakAgainst(context.findings.of(vm), rule.to) ? whys : answer
   },
 
-  'backup.tend-volume'(context, { params: { keepsAll, name: vm, rule, volume } }) {
+  'backup.tend-volume'(context, { params: { isImage, keepsAll, name: vm, rule, volume: record } }) {
+    const volume = { ...record, isImage }
     const site = siteIdOfVm(vm)
     // The named host is trusted with the volume's image as far as its site is, so it must belong to the asking site.
     const isAtSite =
       volume.content === undefined || context.agreement.mesh.state.peers[volume.host ?? '']?.site === site
-    if (vm !== volumeIdOf(site, volume.name) || !isAtSite)
+    if (vm !== volumeIdOf(site, volume) || !isAtSite)
       refuse({ code: 'FRAME_INVALID', at: 'volume', expected: 'one of that site' })
     return request(context, { vm, rule, volume, keepsAll })
   },
@@ -216,7 +229,7 @@ function* runBackupJob(context: Context, subject: DueTurn, earlier: readonly Bac
   const vm =
     volume === undefined
       ? yield* requireVm(context, subject.vm)
-      : { id: subject.vm, name: VOLUME_PREFIX + volume.name, site: homeNameOf(context, subject.vm) ?? '' }
+      : { id: subject.vm, name: labelOf(volume), site: homeNameOf(context, subject.vm) ?? '' }
   const followed =
     earlier.length > 0 ? earlier : yield* inSlot(context, rule.to, 'read', predecessors(context, rule.to, vm))
   yield* waitFor<JobResult>((done) => {

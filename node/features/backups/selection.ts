@@ -22,7 +22,7 @@ import { searchVm } from '../../toolkit/resolver.ts'
 import { createdMsOf, isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
 import { choose } from '../points/catalog.ts'
 import { ambiguousDates } from '../points/choice-by-date.ts'
-import { nameOfBackup, VOLUME_PREFIX } from './free-volumes.ts'
+import { IMAGE_PREFIX, nameOfBackup, VOLUME_PREFIX } from './free-volumes.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context } from './context.ts'
 
@@ -70,7 +70,8 @@ export function* ofOneVm(context: Context, all: readonly Backup[], asked: Asked)
   return ofNamedVm(context, all, own, yield* presentVm(context, all, own.name))
 }
 
-const isOfVolume = (typed: string): boolean => splitName(typed).name.startsWith(VOLUME_PREFIX)
+const isOfVolume = (typed: string): boolean =>
+  [VOLUME_PREFIX, IMAGE_PREFIX].some((prefix) => splitName(typed).name.startsWith(prefix))
 
 /** Returns the backups of one free volume. A name without a site means this site's volume, or else the only one. */
 function ofVolume(context: Context, all: readonly Backup[], path: string, typed: string): Backup[] {

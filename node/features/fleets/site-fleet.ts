@@ -30,6 +30,7 @@ import { type Facts, type Step, stepsOf } from './rules/site-steps.ts'
 import { commitEntry } from './site-entries.ts'
 import { leadHosts } from './site-hosts.ts'
 import {
+  awaitsRestore,
   confirm,
   followMesh,
   isConfirmed,
@@ -70,6 +71,8 @@ const ANNOUNCE_MS = 3_000
 const POINT_ANSWER_MS = 15_000
 /** The age at which the recovery point for an update is made again. */
 const POINT_MS = 600_000
+const AWAITING = { code: 'awaits-restore', why: 'its VMs may come back from a backup of this site' }
+
 /** The leader's in-memory state for a fleet of VMs. */
 type Memory = Leader & {
   readonly trials: Trials
@@ -140,8 +143,10 @@ function* look(own: Memory): Routine<Rest> {
   else if (unread !== undefined && report.state === 'current') {
     const why = `it cannot fetch the revision: ${describeFailure(unread)}`
     shown = { ...report, target: newestNumber(listed), state: 'blocked', why, code: 'other' }
-  } else if (report.state === 'held') shown = { ...report, target: offer?.revision ?? report.target }
-  else if (failure !== undefined) {
+  } else if (report.state === 'held') {
+    const isEmpty = fleet.members.length === 0 && awaitsRestore(own.context)
+    shown = { ...report, target: offer?.revision ?? report.target, ...(isEmpty && AWAITING) }
+  } else if (failure !== undefined) {
     const isBlocked = update?.kind !== 'confirm' && report.state !== 'failed'
     shown = { ...report, ...noteOf(failure), ...(isBlocked && { state: 'blocked' }) }
   } else if (!isOutdated && update?.kind !== 'confirm') shown = report

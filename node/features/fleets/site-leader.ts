@@ -13,6 +13,7 @@ import { backoffMs } from '../../base/tasks.ts'
 import { candidateOf, type MeshFleet } from '../../state/fleets/mesh-fleets.ts'
 import type { Head, SiteFleet } from '../../state/fleets/site-fleets.ts'
 import { catchUp } from '../../toolkit/logs.ts'
+import { targetOf } from './rules/members.ts'
 import { commitEntry } from './site-entries.ts'
 import { type Offer, readOffer } from './site-offers.ts'
 import type { Context } from './context.ts'
@@ -81,7 +82,22 @@ function* commitTarget(own: Leader, fleet: SiteFleet, target: NonNullable<Head['
   own.fetched.clear()
   for (const chore of own.chores.values()) Object.assign(chore, { failures: 0, failure: undefined })
   const floor = target.isProven ? target.revision : head.floor
-  yield* commitEntry(own.context, fleet, { head: { ...head, target, floor } })
+  const isHeld =
+    head.target === undefined && targetOf({ ...head, target }) !== undefined && awaitsRestore(own.context)
+  yield* commitEntry(own.context, fleet, { head: { ...head, target, floor, isHeld } })
+}
+
+/**
+ * Returns whether this site's VMs may still come from a backup: its restore is unfinished, or it is empty and has the
+ * name of a site that was given up with its VMs. A fleet would put blank VMs in their place.
+ */
+export function awaitsRestore({ agreement: { mesh, site }, config }: Context): boolean {
+  const { restore, vms } = site.state
+  if (restore !== undefined) return restore === 'unfinished'
+  const isHeir = Object.values(mesh.state.removed ?? {}).some(
+    ({ lostSite }) => lostSite === config.identity.siteName,
+  )
+  return isHeir && Object.keys(vms).length === 0
 }
 
 /**

@@ -1,11 +1,14 @@
 /** The form of a row of parts.ts. */
 import type { z } from 'zod'
+import { refuse } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import type { Routine } from '../../base/routine.ts'
+import { type Routine, sleep } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { RestoreStep } from '../../rpc/operations/setups.ts'
 import type { Context } from './context.ts'
 import type { SavedSetup } from './saved-setup.ts'
+
+const LOOK_MS = 500
 
 /** A step stands for one thing of a set-up. `run` brings it back, and may return a note. Only a step whose action is `restore` has it. */
 export type Step = RestoreStep & { readonly run?: () => Routine<string | void> }
@@ -50,3 +53,10 @@ export const byHand = (kind: string, name: string, note: string): Step => ({
   action: 'by hand',
   note,
 })
+
+/** Waits for a job of this peer that reads a backup. The job bounds its own waits. */
+export function* untilRestored({ jobs }: Context, job: string): Routine {
+  while (jobs.get(job)?.state === 'running') yield* sleep(LOOK_MS)
+  const { error = '', state } = jobs.get(job) ?? {}
+  if (state !== 'done') refuse({ code: 'USAGE', why: `job ${job} has not restored it: ${error}` })
+}

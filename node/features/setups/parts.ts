@@ -4,7 +4,8 @@
  */
 import type { Part } from './part.ts'
 import { OPERATORS, PROJECTS } from './parts/access.ts'
-import { FLEETS, IMAGES } from './parts/images.ts'
+import { FLEETS } from './parts/fleets.ts'
+import { IMAGES } from './parts/images.ts'
 import { INGRESS, NETWORKS } from './parts/networks.ts'
 import { POLICY, PROTECTION } from './parts/rules.ts'
 import { VOLUMES } from './parts/volumes.ts'

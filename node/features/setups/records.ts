@@ -4,6 +4,7 @@
  *
  *   subject    made by             content
  *   site       the site's leader   its hosts and VMs by name, and the parts of parts.ts
+ *   fleet-NAME the site's leader   its template, and this site's row; sealed for the owner: that row's secrets
  *   host-ID    that host           sealed for the owner: its configuration, and its keys for laptops
  *   vm-ID      the VM's host       its spec, power state and addresses; sealed for the owner: its secrets
  *
@@ -11,8 +12,11 @@
  */
 import { createHmac, hash } from 'node:crypto'
 import type { z } from 'zod'
-import { type Routine, routineOf, waitFor } from '../../base/routine.ts'
+import { attempt, type Routine, routineOf, waitFor } from '../../base/routine.ts'
 import type { SealingKeys } from '../../reconcile/host-secrets.ts'
+import { imagesOfFleet } from '../../state/fleets/fleet-vms.ts'
+import { fleetNamed } from '../../state/fleets/mesh-fleets.ts'
+import type { SiteFleet } from '../../state/fleets/site-fleets.ts'
 import { networksOf } from '../../state/networks.ts'
 import { holdersFor } from '../../state/replica-targets.ts'
 import type { SiteVm } from '../../state/site.ts'
@@ -22,9 +26,10 @@ import { specOf } from '../../vm/spec/stored-spec.ts'
 import { audienceOf, sealedAlsoFor } from '../../vm/user-data/envelope.ts'
 import { bytesOfPublic, sealForOwner } from '../../vm/user-data/owner-key.ts'
 import { splitSealed } from '../../vm/user-data/sealed-user-data.ts'
+import { revisionsOf } from '../fleets/revisions.ts'
 import type { Context, Handlers } from './context.ts'
 import { PARTS } from './parts.ts'
-import type { siteRecord, vmRecord } from './shapes.ts'
+import type { fleetRecord, siteRecord, vmRecord } from './shapes.ts'
 
 /** A record as it is now. `content` seals anew at each call, so only the digest tells whether anything has changed. */
 type Draft = {
@@ -62,6 +67,11 @@ export function* draftsOf(
   for (const vm of lastingVms(context))
     if (vm.host === peer && isWanted(`vm-${vm.id}`)) drafts.push(yield* vmDraft(context, vm, owner?.key))
   if (owner !== undefined && isWanted(`host-${peer}`)) drafts.push(yield* hostDraft(context, owner.key))
+  for (const fleet of withSite ? Object.values(agreement.site.state.fleets ?? {}) : []) {
+    // A revision that cannot be read now keeps its earlier record, and holds up no other.
+    const draft = isWanted(`fleet-${fleet.name}`) && (yield* attempt(fleetDraft(context, fleet, owner?.key)))
+    if (draft && draft.ok && draft.value) drafts.push(draft.value)
+  }
   if (withSite && isWanted('site')) drafts.push(siteDraft(context))
   return drafts
 }
@@ -78,6 +88,46 @@ function siteDraft(context: Context): Draft {
     parts: Object.fromEntries(Object.entries(PARTS).map(([name, part]) => [name, part.capture(context)])),
   }
   return { subject: 'site', digest: digestOf(record), content: () => record }
+}
+
+function* fleetDraft(
+  context: Context,
+  { head: { target }, name }: SiteFleet,
+  owner: string | undefined,
+): Routine<Draft | undefined> {
+  const { siteName } = context.config.identity
+  const listed = fleetNamed(context.agreement.mesh.state, name)
+  const located = listed?.revisions.find(({ file }) => file.image === target?.file)
+  if (located === undefined || listed?.isOfHosts || target?.isPruned !== false) return undefined
+  const { revision } = yield* revisionsOf(context).load(located)
+  const { sealed, values = {} } = revision.sites[siteName] ?? {}
+  const used = imagesOfFleet(target).map(({ image }) => image)
+  const images = Object.fromEntries(
+    Object.entries(revision.images).filter(([, { image }]) => used.includes(image)),
+  )
+  return {
+    subject: `fleet-${name}`,
+    digest: digestOf([target.file, sealed && owner]),
+    *content(): Routine<z.input<typeof fleetRecord>> {
+      const row = { values, sealed: sealed && ((yield* forOwner(context, sealed, owner)) ?? sealed) }
+      return {
+        revision: JSON.stringify({
+          revision: { ...revision, images, sites: { [siteName]: row }, pruned: {} },
+        }),
+      }
+    },
+  }
+}
+
+/** Adds the owner to the recipients of an envelope, if this host can open it. */
+function* forOwner(
+  { ports: { secrets } }: Context,
+  envelope: string,
+  owner: string | undefined,
+): Routine<string | undefined> {
+  if (owner === undefined) return undefined
+  const { own } = yield* waitFor<SealingKeys>((done) => secrets.keys(done))
+  return sealedAlsoFor(envelope, own, bytesOfPublic(owner), () => secrets.make())
 }
 
 function* hostDraft(context: Context, owner: string): Routine<Draft> {
@@ -117,12 +167,7 @@ function* vmDraft(context: Context, vm: SiteVm, owner: string | undefined): Rout
     subject: `vm-${id}`,
     digest: digestOf([record, envelope && [envelope, owner]]),
     *content(): Routine<z.input<typeof vmRecord>> {
-      if (envelope === undefined || owner === undefined) return record
-      const { own } = yield* waitFor<SealingKeys>((done) => ports.secrets.keys(done))
-      return {
-        ...record,
-        secrets: sealedAlsoFor(envelope, own, bytesOfPublic(owner), () => ports.secrets.make()),
-      }
+      return { ...record, secrets: envelope && (yield* forOwner(context, envelope, owner)) }
     },
   }
 }

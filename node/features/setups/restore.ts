@@ -2,7 +2,7 @@
  * Handles the steps of `site restore`, which brings a saved set-up and its VMs to this peer's site. The command drives
  * them, because it alone has the owner's key.
  *
- *   plan ─▶ the parts before the VMs ─▶ each VM, barred ─▶ its secrets, sealed anew ─▶ the VMs start, and the other parts
+ *   plan ─▶ the parts before the VMs ─▶ each VM, barred ─▶ its secrets, sealed anew ─▶ fleets ─▶ the VMs start, and the other parts
  *
  * Invariants: each step does only what the mesh lacks, so the command can be repeated. No VM starts before its network
  * has its rules.
@@ -22,7 +22,7 @@ import { reclaimed } from '../networks/former-addresses.ts'
 import type { Context, Handlers } from './context.ts'
 import { byHand, lost, type Part, type Restoring, type Step, toRestore } from './part.ts'
 import { PARTS } from './parts.ts'
-import { hostRecord, vmRecord } from './shapes.ts'
+import { fleetRecord, hostRecord, vmRecord } from './shapes.ts'
 import { savedSetup } from './saved-setup.ts'
 import { type SavedVm, savedVms, shouldRun, specHere, stepOf } from './vms.ts'
 
@@ -56,18 +56,21 @@ export const SITE_RESTORE = {
   *'setup.sealed'(context, { params }) {
     const setup = yield* savedSetup(context, params)
     const { subject } = params
+    if (subject.startsWith('fleet-')) return { sealed: (yield* setup.read(subject, fleetRecord))?.revision }
     if (subject.startsWith('host-')) return { sealed: (yield* setup.read(subject, hostRecord))?.sealed }
     return { sealed: (yield* setup.read(subject, vmRecord))?.secrets }
   },
 
   *'setup.restore'(context, { params }) {
-    const { failed, phase } = params
+    const { failed, failedFleets, phase } = params
     const restoring = yield* begin(context, params)
     if (phase === 'before') yield* proposeSite(context, { kind: 'site-restore', restore: 'unfinished' })
     const { vms } = phase === 'after' ? yield* savedVms(context, restoring) : { vms: [] }
     const steps = [
       ...vms.flatMap((vm) => (failed.includes(vm.id) ? [] : (unbarring(context, vm) ?? []))),
-      ...stepsOfParts(context, restoring, phase),
+      ...stepsOfParts(context, restoring, phase).filter(
+        ({ kind, name }) => kind !== 'fleet' || !failedFleets.includes(name),
+      ),
     ]
     const results: RestoreStep[] = []
     for (const { run, ...step } of steps) {

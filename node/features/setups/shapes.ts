@@ -24,3 +24,6 @@ export const vmRecord = z.object({
   hasSecrets: z.boolean(),
   secrets: z.string().optional(),
 })
+
+/** `revision` is a revision's file with only this site's row and images. The row's secrets are sealed for the owner too. */
+export const fleetRecord = z.object({ revision: z.string() })

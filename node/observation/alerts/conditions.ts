@@ -49,7 +49,7 @@ export type Facts = {
   /** This site and, if it is trusted, the sites that send no alerts themselves. */
   readonly sites?: readonly Pick<SiteView, 'budget' | 'name'>[]
   /** The free volumes of this site whose backups fail. */
-  readonly unsavedVolumes?: readonly { readonly name: string; readonly why: string }[]
+  readonly unsavedVolumes?: readonly { readonly kind: string; readonly name: string; readonly why: string }[]
   readonly fleets?: readonly FleetStatus[]
 }
 
@@ -157,9 +157,9 @@ const rules = {
       `a ${fault.kind === 'verify' ? 'verification of the backups' : fault.kind} of VM ${vm} has failed: ${fault.why}`,
   ),
   'volume-backup-failed': ({ site, unsavedVolumes = [] }: Facts): Found[] =>
-    unsavedVolumes.map(({ name, why }) => [
-      `${site}/${name}`,
-      `a backup of volume ${site}/${name} has failed: ${why}`,
+    unsavedVolumes.map(({ kind, name, why }) => [
+      `${site}/${kind === 'image' ? 'image:' : ''}${name}`,
+      `a backup of ${kind} ${site}/${name} has failed: ${why}`,
     ]),
   'replica-failed': eachVm(
     ({ replicaFault: fault }, vm) => fault && `a replica of VM ${vm} has failed its drill: ${fault.why}`,

@@ -288,7 +288,7 @@ export const BACKUP_QUESTIONS = {
   },
   /** Works like `backup.tend` for a free volume. `name` is the id of its backups. Each host of its site asks. */
   'backup.tend-volume': {
-    params: tending.extend({ volume: shaped(volumeRecord) }),
+    params: tending.extend({ volume: shaped(volumeRecord), isImage: z.boolean().optional() }),
     answer: tended.extend({ isSaved: z.boolean().optional() }),
     askers: 'mesh',
   },

@@ -3,7 +3,7 @@
  * peers for them (peer-questions.ts).
  */
 import { z } from 'zod'
-import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
+import { FLEETS_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { SETUP_DIGEST, SUBJECT } from '../../../storage/backup/setups.ts'
 import { WIREGUARD_KEY } from '../../state/network-entries.ts'
 import { KEY_FILE_LENGTH_MAX, OWNER_KEY } from '../../state/site-setup.ts'
@@ -77,7 +77,7 @@ export const SETUPS = {
     changes: false,
     reaches: 'files',
   },
-  /** Returns what a record of a host or a VM holds for the owner's key. */
+  /** Returns what a record of a host or a VM holds for the owner's key, or the revision in the record of a fleet. */
   'setup.sealed': {
     params: ofSetup.extend({ subject }),
     answer: z.object({ sealed: z.string().optional() }),
@@ -98,6 +98,7 @@ export const SETUPS = {
         .max(SITE_VMS_MAX)
         .default([])
         .describe('the VMs that stay barred'),
+      failedFleets: z.array(typedName).max(FLEETS_MAX).default([]).describe('the fleets that stay held'),
       isComplete: flag.describe('no earlier step has failed, so the restore ends if none of these does'),
     }),
     answer: z.array(restoreStep),
@@ -137,7 +138,9 @@ export const SETUP_QUESTIONS = {
   /** Lists the records that the answering host makes, with the record of its site if `withSite` is set. */
   'setup.digests': {
     params: z.strictObject({ withSite }),
-    answer: z.record(subject, digest).refine((all) => Object.keys(all).length <= SITE_VMS_MAX + 2),
+    answer: z
+      .record(subject, digest)
+      .refine((all) => Object.keys(all).length <= SITE_VMS_MAX + FLEETS_MAX + 2),
     askers: 'mesh',
   },
   /** Returns one record, or nothing if the answering host no longer makes it. */

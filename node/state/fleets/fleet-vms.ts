@@ -1,6 +1,7 @@
 /** Finds a fleet's VMs in a site's state, and their user data. */
 import { fleetOfVm, type Member, type SiteFleet } from './site-fleets.ts'
-import type { SiteState, SiteVm } from '../site.ts'
+import { derived } from '../mesh-index.ts'
+import type { SiteImage, SiteState, SiteVm } from '../site.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 
 export type Placed = { readonly member: Member; readonly vm: SiteVm }
@@ -25,3 +26,11 @@ export function userDataOfFleet(site: SiteState, vm: VmId): string | undefined {
   const isSame = fleet?.members.some((each) => each.vm === vm && each.has.userDataDigest === userDataDigest)
   return isSame ? spec?.cloudInit?.userData : undefined
 }
+
+/** Returns the images of the revision that a fleet's VMs are to run at this site. A fleet of hosts has none. */
+export const imagesOfFleet = derived(
+  (target: NonNullable<SiteFleet['head']['target']>): Omit<SiteImage, 'name'>[] => {
+    const { images = [], spec } = JSON.parse(target.terms ?? '{}') as { images?: SiteImage[]; spec?: object }
+    return spec === undefined ? [] : images
+  },
+)

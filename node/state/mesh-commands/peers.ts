@@ -10,6 +10,7 @@ import {
   SITE_REMOVALS,
   SITE_RIGHTS,
   PLACEMENT,
+  PROTECTED_SITES,
   FLEETS,
   TRANSITIONS,
   WAYS_BACK,
@@ -219,6 +220,12 @@ export const PEERS = {
     apply(state, command, { level }) {
       const failure = refusesSiteRemoval(state, command.site, command.force)
       if (failure !== undefined) return failed(failure)
+      const lost = Object.values(state.removed ?? {}).filter(
+        ({ orphans, site }) => site === command.site && orphans > 0,
+      )
+      const lostSite = state.sites[command.site]?.name
+      if (level >= PROTECTED_SITES && lostSite !== undefined)
+        for (const host of lost) state.removed = { ...state.removed, [host.id]: { ...host, lostSite } }
       state.sites = without(state.sites, command.site)
       if (level >= TRANSITIONS) cancelMovesFrom(state, command.site)
       // The generation of the site's group can be forgotten, because a host that brings the site back registers it

@@ -106,6 +106,9 @@ export function whyTooLong(userData: string): string | undefined {
 export const publicKeyOf = (own: Uint8Array): Buffer =>
   createPublicKey(privateKey(own)).export({ format: 'der', type: 'spki' }).subarray(-KEY_BYTES)
 
+/** Returns the encrypted values of an envelope, which stay the same when a recipient is added. */
+export const bodyOf = (envelope: string): string => partsOf(envelope).body
+
 function partsOf(envelope: string): { head: string; body: string; wrapped: string[] } {
   const parts = envelope.split(':', 4 + SEALED_HOSTS_MAX)
   return { head: parts.slice(0, 3).join(':'), body: parts[3] ?? '', wrapped: parts.slice(4) }

@@ -143,6 +143,7 @@ export const ADVICE: AdviceTable = {
   'site-limited': { points: nameHolders },
   'held-replica': { points: forHeldReplica },
   'outside-fleet': GENERAL,
+  'awaits-restore': GENERAL,
   unproven: GENERAL,
   'boot-unseen': GENERAL,
   'spec-outdated': GENERAL,

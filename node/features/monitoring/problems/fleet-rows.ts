@@ -80,6 +80,16 @@ export const FLEET_ROWS = {
     next: fleetCommand('adopt'),
     does: () => 'let the fleet replace its system disks; its data disks stay',
   }),
+  'unrestored-fleet': row<FleetSiteView>({
+    level: 'act',
+    of: fleetSites(({ cause, contact }) => contact === 'reachable' && cause?.code === 'awaits-restore'),
+    isApart: true,
+    title: (all) => `A fleet has no VMs at ${sitesOf(all)}`,
+    text: ([{ fleet, site }]) =>
+      `${site} was lost with its VMs, so fleet ${fleet} is held there. If the site has backups, godwit site restore on its host brings the VMs back with their data.`,
+    next: fleetCommand('resume'),
+    does: () => 'let the fleet create blank VMs instead',
+  }),
   'outdated-site': row<FleetSiteView>({
     level: 'act',
     of: fleetSites(({ contact }) => contact === 'outdated'),

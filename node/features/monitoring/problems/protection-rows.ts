@@ -83,7 +83,10 @@ export const PROTECTION_ROWS = {
   'failed-volume-backup': row<NonNullable<Known['unsavedVolumes']>[number]>({
     level: 'act',
     of: ({ unsavedVolumes = [] }) => unsavedVolumes,
-    title: (all) => `The backups of ${all.length === 1 ? 'volume' : 'volumes'} ${namesOf(all)} fail`,
+    title: (all) => {
+      const kinds = [...Map.groupBy(all, ({ kind }) => kind)]
+      return `The backups of ${kinds.map(([kind, same]) => `${kind}${same.length === 1 ? '' : 's'} ${namesOf(same)}`).join(' and of ')} fail`
+    },
     text: ([{ why }], known) => sentence(why, known),
     next: () => ['godwit', 'site', 'protect'],
     does: () => 'see where they go, and which peer writes them',

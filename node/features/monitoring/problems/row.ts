@@ -91,7 +91,7 @@ export type Known = {
   readonly sharedPorts?: readonly SharedPort[]
   readonly lostVolumes?: readonly Lost[]
   /** The free volumes of this site whose backups fail. */
-  readonly unsavedVolumes?: readonly (PeerName & { readonly why: string })[]
+  readonly unsavedVolumes?: readonly (PeerName & { readonly kind: string; readonly why: string })[]
   /**
    * The faults and notices from the balancer at this site's leader. `recommended` has the steps that the leader of each
    * site advises.

@@ -1,29 +1,27 @@
-/** The images and the fleets in a set-up. */
-import { z } from 'zod'
-import { fleetNamed } from '../../../state/fleets/mesh-fleets.ts'
-import { byHand, kept, part } from '../part.ts'
+/** The images in a set-up. Their data is in backups of their own (node/features/backups/site-images.ts). */
+import { list, record } from '../../../../protocols/shape.ts'
+import { shaped } from '../../../rpc/operations/points.ts'
+import { imageName, imageVersion } from '../../../state/site.ts'
+import { restoreImage, siteImages } from '../../backups/site-images.ts'
+import { byHand, kept, part, toRestore, untilRestored } from '../part.ts'
+
+const IMAGES_MAX = 65_536
 
 export const IMAGES = part({
   phase: 'before',
-  shape: z.array(z.object({ name: z.string(), cloud: z.string().optional() })),
-  capture: ({ agreement }) =>
-    Object.values(agreement.site.state.images).map(({ cloud, name }) => ({ name, cloud: cloud?.name })),
-  steps: ({ agreement }, saved) =>
-    saved.map(({ cloud, name }) => {
-      if (Object.hasOwn(agreement.site.state.images, name)) return kept('image', name)
-      const source = cloud === undefined ? `import ${name} FILE` : `pull ${cloud} --as ${name}`
-      return byHand('image', name, `only new VMs need it: godwit image ${source}`)
-    }),
-})
-
-export const FLEETS = part({
-  phase: 'after',
-  shape: z.array(z.string()),
-  capture: ({ agreement }) => Object.keys(agreement.site.state.fleets ?? {}),
-  steps: ({ agreement }, saved) =>
-    saved.map((name) => {
-      const adopt = `godwit fleet adopt ${name}`
-      if (fleetNamed(agreement.mesh.state, name) !== undefined) return byHand('fleet', name, adopt)
-      return byHand('fleet', name, `godwit apply with its files, and then ${adopt}`)
+  shape: shaped(list(record({ name: imageName, ...imageVersion }), IMAGES_MAX)),
+  capture: ({ agreement }) => siteImages(agreement.site.state),
+  steps: (context, saved, { backups, path }) =>
+    saved.map((image) => {
+      const { cloud, name } = image
+      if (Object.hasOwn(context.agreement.site.state.images, name)) return kept('image', name)
+      const backup = backups.findLast(
+        ({ point, volume }) => volume?.isImage && point.disks[0]?.image === image.image,
+      )
+      const source = cloud === undefined ? `import ${name} FILE` : `pull ${cloud.name} --as ${name}`
+      if (backup === undefined) return byHand('image', name, `only new VMs need it: godwit image ${source}`)
+      return toRestore('image', name, '', function* () {
+        yield* untilRestored(context, (yield* restoreImage(context, path, backup, image)).job)
+      })
     }),
 })

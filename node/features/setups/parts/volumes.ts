@@ -1,12 +1,8 @@
 /** The free volumes in a set-up. Their data is in backups of their own (node/features/backups/free-volumes.ts). */
 import { z } from 'zod'
-import { refuse } from '../../../../protocols/outcome.ts'
-import { sleep } from '../../../base/routine.ts'
 import { freeVolumes, isTaken } from '../../../state/volumes.ts'
 import { askHere } from '../../../toolkit/ask.ts'
-import { kept, lost, part, toRestore } from '../part.ts'
-
-const LOOK_MS = 500
+import { kept, lost, part, toRestore, untilRestored } from '../part.ts'
 
 export const VOLUMES = part({
   phase: 'before',
@@ -15,7 +11,9 @@ export const VOLUMES = part({
   steps: (context, saved, { backups, path, setup }) =>
     saved.map((name) => {
       if (isTaken(context.agreement.site.state, name)) return kept('volume', name)
-      const backup = backups.findLast(({ site, volume }) => site === setup.site && volume?.name === name)
+      const backup = backups.findLast(
+        ({ site, volume }) => site === setup.site && volume?.name === name && !volume.isImage,
+      )
       if (backup === undefined) return lost('volume', name, 'it has no backup here')
       const order = { path, name: `${setup.site}/${name}`, point: backup.point.id, ifGone: true }
       const step = toRestore('volume', name, '', function* () {
@@ -23,9 +21,7 @@ export const VOLUMES = part({
           ...order,
           to: context.config.identity.siteName,
         })
-        while (context.jobs.get(job)?.state === 'running') yield* sleep(LOOK_MS)
-        const { error = '', state } = context.jobs.get(job) ?? {}
-        if (state !== 'done') refuse({ code: 'USAGE', why: `job ${job} has not restored it: ${error}` })
+        yield* untilRestored(context, job)
       })
       return { ...step, from: new Date(backup.point.atMs).toISOString() }
     }),

@@ -40,7 +40,7 @@ test('a site calls once for each complete run, and not while a VM gets no backup
   const said = await mesh.type(`site protect --backup /nas --every 1m --ping ${URL}`)
   t.regex(said, /aa-1 calls monitor.example after each complete run/)
   mesh.run(2 * MINUTE)
-  t.deepEqual(mesh.calls, [3, 5], 'the unchanged volume has one backup')
+  t.deepEqual(mesh.calls, [4, 6], 'the unchanged volume and the image have one backup each')
 
   mesh.host('aa-3').kill()
   mesh.run(MINUTE)

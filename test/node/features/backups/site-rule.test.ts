@@ -1,7 +1,7 @@
 /** One rule protects a site: its VMs and free volumes, also later ones. */
 import test from 'ava'
 import { askWith } from '../../../../node/api/scopes/gate.ts'
-import { volumeIdOf } from '../../../../node/features/backups/free-volumes.ts'
+import { nameOfBackup, volumeIdOf } from '../../../../node/features/backups/free-volumes.ts'
 import type { Answer } from '../../../../node/rpc/operations.ts'
 import { recordNamed } from '../../../../node/state/volumes.ts'
 import { gapsIn } from '../../../../node/cli/commands/site-backups.ts'
@@ -23,7 +23,7 @@ class Home extends TypedMesh {
 
   saved(): string[] {
     const all = this.cluster.places.backupsIn('/nas')
-    return all.map(({ point, volume }) => (volume ? `volume:${volume.name}` : point.name)).toSorted()
+    return all.map(nameOfBackup).toSorted()
   }
 
   volume(name: string, at = 'aa-1') {
@@ -45,7 +45,7 @@ test('one command covers the VMs and free volumes of a site, also later ones, an
   await mesh.type('vm create later --image base --host aa-2')
   await mesh.type('volume create blank')
   mesh.run(MINUTE)
-  t.deepEqual(mesh.saved(), ['later', 'volume:blank', 'volume:photos', 'web'])
+  t.deepEqual(mesh.saved(), ['image:base', 'later', 'volume:blank', 'volume:photos', 'web'])
   t.regex(await mesh.type('backup list /nas'), /volume:photos/)
   t.deepEqual(
     mesh.problems('aa-2').filter(({ kind }) => kind.includes('backup')),
@@ -120,17 +120,18 @@ test("an office backs up a shop's free volume once, and it comes back at the sho
   await mesh.type('site protect --no-backups --yes')
   const { point } = mesh.cluster.places.backupsIn('/nas').find(({ volume }) => volume)!
   await mesh.type(`backup prune /nas aa/volume:data --point ${point.id} --yes`, 'bb-1')
-  t.deepEqual(new Set(mesh.saved()), new Set(['data']), 'the VM of that name keeps its backups')
+  t.deepEqual(new Set(mesh.saved()), new Set(['data', 'image:base']), 'the VM of that name keeps its backups')
 })
 
 test('a volume that a VM has changed is backed up again, and a blank namesake replaces no data', async (t) => {
   const mesh = new Home()
   await mesh.type('volume create data')
   await mesh.type('site protect --backup /nas --every 1m')
-  mesh.until('the blank volume is saved', () => mesh.saved().length === 1)
+  mesh.until('the blank volume is saved', () => mesh.saved().includes('volume:data'))
   await mesh.type('vm create db --image base --volume data')
   await mesh.type('vm delete db --yes')
-  const newest = () => mesh.cluster.places.backupsIn('/nas').findLast(({ volume }) => volume)?.point.disks[0]
+  const newest = () =>
+    mesh.cluster.places.backupsIn('/nas').findLast(({ volume }) => volume?.name === 'data')?.point.disks[0]
   mesh.until('its data is saved', () => newest() !== undefined, 2 * MINUTE)
   const { content } = mesh.volume('data')!
   t.deepEqual(newest(), content)
@@ -143,14 +144,18 @@ test('a volume that a VM has changed is backed up again, and a blank namesake re
 test('a failed backup of a free volume is a problem at each peer of its site, until one succeeds', async (t) => {
   const mesh = new Home()
   await mesh.type('site protect --backup /nas --every 1m')
+  mesh.until('the image is saved', () => mesh.saved().length === 1)
   mesh.cluster.places.isDown = true
   await mesh.type('volume create data --image base')
   mesh.run(MINUTE)
   for (const at of ['aa-1', 'aa-2'])
-    t.regex(mesh.problemText(at, 'failed-volume-backup'), /volume data fail.*\/nas/)
+    t.regex(mesh.problemText(at, 'failed-volume-backup'), /volume data .*fail.*\/nas/)
   mesh.cluster.places.isDown = false
   mesh.run(2 * MINUTE)
-  t.deepEqual([mesh.saved(), mesh.problemText('aa-2', 'failed-volume-backup')], [['volume:data'], ''])
+  t.deepEqual(
+    [mesh.saved(), mesh.problemText('aa-2', 'failed-volume-backup')],
+    [['image:base', 'volume:data'], ''],
+  )
 })
 
 test('a site cannot have an image of a host of another site backed up as its volume', async (t) => {
@@ -158,7 +163,7 @@ test('a site cannot have an image of a host of another site backed up as its vol
   await mesh.type('volume create data --image base')
   await mesh.type('site protect --backup /nas')
   mesh.until('a host has the volume', () => mesh.volume('data')?.host !== undefined)
-  const name = volumeIdOf(mesh.context('bb-1').config.identity.site, 'data')
+  const name = volumeIdOf(mesh.context('bb-1').config.identity.site, { name: 'data' })
   const asked = mesh.answer('aa-1', 'backup.tend-volume', {
     name,
     rule: NIGHTLY,

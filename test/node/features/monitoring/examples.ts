@@ -322,7 +322,9 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   ),
   'failed-volume-backup': {
     ...known({}),
-    unsavedVolumes: [{ name: 'data', site: 'harbour', why: 'cannot use /mnt/usb: its disk is full' }],
+    unsavedVolumes: [
+      { kind: 'volume', name: 'data', site: 'harbour', why: 'cannot use /mnt/usb: its disk is full' },
+    ],
   },
   'silent-place': known({ jobs: [{ ...jobView, kind: 'backup', state: 'running', phase: SILENT_PHASE }] }),
   'failed-verification': known(
@@ -383,6 +385,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     {},
     { state: 'left', why: 'use `godwit fleet adopt till`', cause: { code: 'outside-fleet' } },
   ),
+  'unrestored-fleet': fleet({}, { state: 'held', cause: { code: 'awaits-restore' } }),
   'outdated-site': fleet(
     {},
     { contact: 'outdated', why: 'install godwit 1.4.0 (feature level 30) or newer on all its hosts' },

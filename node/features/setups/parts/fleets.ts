@@ -1,0 +1,77 @@
+/**
+ * The fleets in a set-up. Each has a record of its own (../records.ts), from which the command publishes a revision if
+ * the mesh needs one. A fleet begins held at a site that awaits its restore, so it creates no blank VMs meanwhile.
+ */
+import { z } from 'zod'
+import { refuse } from '../../../../protocols/outcome.ts'
+import { poll, type Routine } from '../../../base/routine.ts'
+import { placedIn } from '../../../state/fleets/fleet-vms.ts'
+import { fleetNamed } from '../../../state/fleets/mesh-fleets.ts'
+import { fleetAt } from '../../../state/fleets/site-fleets.ts'
+import { askHere } from '../../../toolkit/ask.ts'
+import { specOf } from '../../../vm/spec/stored-spec.ts'
+import type { Context } from '../context.ts'
+import { byHand, kept, part, toRestore } from '../part.ts'
+
+/** The time in which the site's leader reads a revision that was just published. */
+const TARGET_MS = 60_000
+
+const savedFleet = z.object({
+  name: z.string(),
+  vms: z.array(z.string()),
+  isHeld: z.boolean(),
+  isOfHosts: z.boolean(),
+})
+type SavedFleet = z.infer<typeof savedFleet>
+
+export const FLEETS = part({
+  phase: 'after',
+  shape: z.array(savedFleet),
+  capture: ({ agreement: { mesh, site } }) =>
+    Object.values(site.state.fleets ?? {})
+      .filter(({ head }) => head.target?.isPruned === false)
+      .map((fleet) => ({
+        name: fleet.name,
+        vms: placedIn(site.state, fleet).map(({ vm }) => vm.name),
+        isHeld: fleet.head.isHeld,
+        isOfHosts: fleetNamed(mesh.state, fleet.name)?.isOfHosts === true,
+      })),
+  steps: (context, saved, restoring) =>
+    saved.map((fleet) => {
+      const { name } = fleet
+      const isListed = fleetNamed(context.agreement.mesh.state, name) !== undefined
+      if (!isListed && !restoring.isNewMesh) return kept('fleet', name, 'the mesh has deleted it')
+      if (fleet.isOfHosts)
+        return isListed
+          ? kept('fleet', name)
+          : byHand('fleet', name, 'it needs a signature: godwit apply with its files')
+      const isOwnSetup = restoring.setup.siteId === context.config.identity.site
+      if (isOwnSetup || isBack(context, fleet)) return kept('fleet', name)
+      return toRestore('fleet', name, '', () => takeBack(context, fleet))
+    }),
+})
+
+function isBack({ agreement: { site } }: Context, { name }: SavedFleet): boolean {
+  const fleet = fleetAt(site.state, name)
+  return fleet.members.length > 0 && !fleet.head.isHeld
+}
+
+/** Gives the restored VMs to their fleet. It stays held while one of them is missing or must stay off. */
+function* takeBack(context: Context, { isHeld, name, vms: names }: SavedFleet): Routine<string | undefined> {
+  const { site } = context.agreement
+  if (!(yield* poll(TARGET_MS, () => fleetAt(site.state, name).head.target)))
+    refuse({
+      code: 'NOT_FOUND',
+      what: 'revision for this site of fleet',
+      name,
+      check: `godwit fleet status ${name}`,
+    })
+  const vms = Object.values(site.state.vms).filter((vm) => names.includes(vm.name))
+  if (vms.length > 0) yield* askHere(context, 'fleet.order', { name, order: 'adopt', dryRun: false })
+  const isWhole = vms.length === names.length && vms.every((vm) => specOf(vm).barred === undefined)
+  const order = isHeld || !isWhole ? 'hold' : 'resume'
+  yield* askHere(context, 'fleet.order', { name, order, dryRun: false })
+  if (order === 'resume') return undefined
+  const why = isHeld ? 'as it was' : 'because a VM of it has not come back, or must stay off'
+  return `it is held here, ${why}; to let it go on: godwit fleet resume ${name} --site ${context.config.identity.siteName}`
+}

@@ -1,0 +1,99 @@
+/** The images and fleets of a site come back with `site restore`. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import { realKeys } from '../../../../simulator/peer-keys.ts'
+import { ABILITIES } from '../../../pairs/simulated.ts'
+import { Homelab, SECRET } from './homelab.ts'
+
+const HOME = { name: 'home', peers: 1 }
+const RESTORE = 'site restore /nas --key-file owner.key'
+
+const fleetFor = (sites: string[]): string =>
+  JSON.stringify({
+    fleet: 'till',
+    sites,
+    secrets: { pay: { env: 'PAY' } },
+    vm: {
+      disks: [{ image: 'till-1.0', replace: true }, { size: '1MiB' }],
+      cloudInit: { userData: "#cloud-config\npay: '${secret.pay}'" },
+    },
+  })
+
+/** Runs a fleet whose image the first site has, and protects the site `home`. */
+async function protectedFleet(lab: Homelab, file: string) {
+  await lab.type('image import till-1.0 /base --format raw')
+  await lab.type(`apply -f - --wait <<< ${file}`)
+  await lab.type('site protect --backup /nas --every 1d', 0, 'home-1')
+  lab.run(90_000)
+  writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
+}
+
+async function isBack(t: ExecutionContext, lab: Homelab, file: string, at: string): Promise<void> {
+  lab.run(120_000)
+  t.regex(await lab.type('fleet status till'), /home +\d.* current/)
+  await lab.type(`diff -f - --detailed-exitcode <<< ${file}`)
+  const { id, name, origin } = lab.vm('till', at)
+  t.truthy(origin, 'the VM is from its backup')
+  t.true(lab.running().includes('home/till'))
+  const sealed = lab.cluster.host(at).userData.get(id) ?? ''
+  lab
+    .context(at)
+    .secrets.fill(id, { name }, sealed, (filled) => t.true(filled.ok && filled.value.includes(SECRET)))
+  t.notRegex(await lab.type(`${RESTORE} --dry-run`, 0, at), / restore +/)
+}
+
+test.serial('a fleet comes back in a new mesh with its image, its secrets and its VM', async (t) => {
+  const old = new Homelab(t, 1, [HOME])
+  const file = fleetFor(['home'])
+  await protectedFleet(old, file)
+  t.false(JSON.stringify([...(old.cluster.places.repositories.get('/nas')?.setups ?? [])]).includes(SECRET))
+  t.regex(await old.type('backup list /nas'), /image:till-1-0-/)
+  const lab = new Homelab(t, 2, [HOME])
+  lab.inherit(old)
+  await lab.type(RESTORE)
+  await isBack(t, lab, file, 'home-1')
+  await lab.type('vm create other --image till-1.0')
+})
+
+async function rejoined(t: ExecutionContext) {
+  const lab = new Homelab(t, 1, [{ name: 'parents', peers: 3 }, HOME])
+  const file = fleetFor(['home', 'parents'])
+  await protectedFleet(lab, file)
+  lab.cluster.host('home-1').cutPower()
+  lab.run(60_000)
+  await lab.type('peer remove home/home-1 --force --yes')
+  await lab.type('site remove home --force --yes')
+  const box = lab.cluster.add({ ...lab.cluster.host('home-1').terms, name: 'home-2', ...realKeys('box') })
+  box.abilities = ABILITIES
+  lab.cluster.join(box, lab.cluster.host('parents-1'), () => {})
+  lab.run(90_000)
+  return { file, lab }
+}
+
+test.serial(
+  'a fleet waits for the restore of a site that has joined again, and then takes its VM back',
+  async (t) => {
+    const { file, lab } = await rejoined(t)
+    t.deepEqual(lab.running(), ['parents/till'])
+    t.regex(await lab.type('status'), /A fleet has no VMs at home.*godwit fleet resume till --site home/s)
+    await lab.type(RESTORE, 0, 'home-2')
+    await isBack(t, lab, file, 'home-2')
+  },
+)
+
+test.serial('a fleet stays held while its restored VM may also run at another site', async (t) => {
+  const old = new Homelab(t, 1, [HOME, { name: 'parents', peers: 1 }])
+  const file = fleetFor(['home', 'parents'])
+  await old.type('site protect --replica parents')
+  await protectedFleet(old, file)
+  const lab = new Homelab(t, 2, [HOME])
+  lab.inherit(old)
+  t.regex(await lab.type(RESTORE), /fleet till: it is held here/)
+  lab.run(120_000)
+  t.deepEqual(lab.running(), [])
+  await lab.type('vm set till --no-barred')
+  await lab.type('vm start till')
+  await lab.type('fleet resume till --site home')
+  await isBack(t, lab, fleetFor(['home']), 'home-1')
+})
