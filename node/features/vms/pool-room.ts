@@ -13,11 +13,23 @@ const ANSWER_MS = 10_000
  * Fails if the new pool lacks the space for a VM's disks. Runs on the VM's host: the log counts the sizes of disks, but
  * only the host knows what else fills a pool. An unavailable new pool is accepted, because the VM then starts in its
  * current pool, unless that pool is unavailable too.
+ * @param takesRoom Whether deleted VMs are given up now. Otherwise their room only counts as free.
  */
-export function* checkPoolRoom({ ports }: Context, { id, name }: SiteVm, pool: string | undefined): Routine {
+export function* checkPoolRoom(
+  context: Context,
+  vm: SiteVm,
+  pool: string | undefined,
+  takesRoom = false,
+): Routine {
+  const { ports, retention } = context
+  const { id, name } = vm
   const { checkPoolChange } = ports.drivers.disks
   if (checkPoolChange === undefined) return
   const checked = yield* attempt(waitFor((done) => checkPoolChange(id, name, pool, done)))
+  const helping = checked.ok ? undefined : yield* retention.deletedRoom.poolThatHelps(checked.failure)
+  if (helping !== undefined && !takesRoom) return
+  if (helping !== undefined && (yield* retention.deletedRoom.giveUpOldest(helping)))
+    return yield* checkPoolRoom(context, vm, pool, takesRoom)
   const cannotStay = lookUpDisks(ports.drivers.disks, id) === 'unknown'
   if (!checked.ok && (checked.failure.code === 'QUOTA' || cannotStay)) refuse(checked.failure)
 }

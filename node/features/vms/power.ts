@@ -62,7 +62,7 @@ export const VM_POWER = {
     const vm = yield* atHost(context, call)
     yield* checkBar(context, vm)
     yield* waitUntilReleased(context, vm)
-    yield* checkPoolRoom(context, vm, poolIn(vm))
+    yield* checkPoolRoom(context, vm, poolIn(vm), true)
     const isStopped = wantedNow(context, vm) === 'stopped'
     return yield* withoutTwin(context, vm, () =>
       isStopped ? setWanted(context, vm, 'running') : restart(context, vm, call.params.kill),

@@ -1,7 +1,8 @@
 /**
  * Gives up the room of deleted VMs and volumes, the oldest first, when something else needs it. quota.ts calls this for
- * the store, short-room.ts for guests that fill a disk, and node/drivers/drivers.ts for new disks.
+ * the store, short-room.ts for guests that fill a disk, node/drivers/drivers.ts for new disks, and changes of a VM's pool.
  */
+import type { Failure } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { DEFAULT_POOL } from '../../../../protocols/pools.ts'
 import { ChunkNames } from '../../../../storage/images/chunk-names.ts'
@@ -58,6 +59,13 @@ export class DeletedRoom {
       for (const { bytes, name } of items) if (all.some(({ vm }) => vm === name)) sizes.push(bytes)
     }
     return sizes.reduce((sum, bytes) => sum + bytes, 0)
+  }
+
+  /** Returns the pool that a refusal names, if its deleted VMs have all the room that is lacking there. */
+  *poolThatHelps(failure: Failure): Routine<string | undefined> {
+    if (failure.code !== 'QUOTA' || failure.pool === undefined) return undefined
+    const { freeBytes, neededBytes, pool } = failure
+    return neededBytes <= freeBytes + (yield* this.bytesIn(pool)) ? pool : undefined
   }
 
   /** Gives up the oldest deleted VM or volume of a pool, and frees its room. Returns false if there is none that can go. */

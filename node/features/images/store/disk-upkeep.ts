@@ -3,7 +3,8 @@
  * node/drivers/disks.ts).
  */
 import type { VmId } from '../../../../protocols/ids.ts'
-import { waitFor } from '../../../base/routine.ts'
+import { must } from '../../../../protocols/outcome.ts'
+import { attempt, waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
@@ -11,7 +12,7 @@ import type { Loop } from '../../../toolkit/loops.ts'
 import type { Retention } from './retention.ts'
 
 type Context = {
-  readonly retention: Pick<Retention, 'shortRoom'>
+  readonly retention: Pick<Retention, 'deletedRoom' | 'shortRoom'>
   readonly agreement: Pick<Agreement, 'site'>
   readonly ports: { readonly drivers: Pick<Drivers, 'disks' | 'pairing'> }
   readonly vms: Pick<Vms, 'deleted' | 'grants' | 'hasGrantedDisks' | 'isSettled' | 'promisedTo'>
@@ -67,8 +68,14 @@ export const POOL_CHANGES: Loop<Context> = {
   ...ROW,
   name: 'pool-changes',
   due: (context) => (context.ports.drivers.disks.pools?.().length ?? 0) > 0 && ROW.due(context),
-  *run({ agreement, ports, vms }) {
+  *run({ agreement, ports, retention: { deletedRoom }, vms }) {
     const staying = settledIn(vms).filter((vm) => agreement.site.state.vms[vm]?.move === undefined)
-    yield* waitFor((done) => ports.drivers.disks.upkeep?.changePools(staying, done))
+    for (;;) {
+      const changed = yield* attempt(
+        waitFor<void>((done) => ports.drivers.disks.upkeep?.changePools(staying, done)),
+      )
+      const pool = changed.ok ? undefined : yield* deletedRoom.poolThatHelps(changed.failure)
+      if (pool === undefined || !(yield* deletedRoom.giveUpOldest(pool))) return must(changed)
+    }
   },
 }
