@@ -47,7 +47,7 @@ export type Subject = {
   readonly vm: VmId
   readonly rule: BackupRule
   readonly volume?: Savable | undefined
-  /** Set while the site's restore is not confirmed. The schedule then deletes no backup. */
+  /** Whether the schedule deletes no backup, because the site's restore is not confirmed. */
   readonly keepsAll?: boolean | undefined
 }
 type Wanted = Subject & { readonly name: string }

@@ -241,7 +241,7 @@ const tended = z.object({
   drilledMs: z.int().min(0).optional(),
 })
 
-/** With `keepsAll`, the schedule deletes no backup. */
+/** A host asks the writer to tend a rule. It sets `keepsAll` while the schedule is to delete no backup. */
 const tending = z.strictObject({ name: vm, rule: backupRule.strip(), keepsAll: z.boolean().optional() })
 
 export const BACKUP_QUESTIONS = {

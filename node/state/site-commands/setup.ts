@@ -9,7 +9,7 @@ import { owner, restoreState } from '../site-setup.ts'
 const OF_OPERATOR = { level: PROTECTED_SITES, by: OPERATOR, uncommitted: 'applied' } as const
 
 export const SETUP_COMMANDS = {
-  /** With `isFirst`, the command leaves a key that another command has named meanwhile. */
+  /** Names the owner's key. If `isFirst` is set, a key that another command has named meanwhile stays. */
   'site-owner': siteRow({ owner, isFirst: optional(boolean) })({
     ...OF_OPERATOR,
     apply(state, command) {

@@ -96,7 +96,7 @@ export class GuestTree {
         const from = 'path' in mount.source ? await this.find(mount.source.path) : undefined
         steps.push({ mount, at: await this.find(mount.at), from })
       }
-      // In a circle of mounts the first one goes first.
+      // Mounts that wait for each other in a circle are made in the order of the guest's table.
       const ready = steps.findIndex((step) => !steps.some((other) => waitsFor(step, other)))
       const index = Math.max(0, ready)
       pending.splice(index, 1)
