@@ -100,6 +100,17 @@ export async function restoreSite(session: Session): Promise<number> {
   return exitOf(steps)
 }
 
+export async function releaseSite(session: Session): Promise<number> {
+  const held = await session.get('site.release', { dryRun: true })
+  const isDue = held.length > 0 && !session.has('dryRun')
+  const question = `Does no other site run ${listed([...new Set(held.map(({ name }) => name))])}?`
+  if (isDue && !(await agreed(session, question))) return 1
+  const steps = isDue ? await session.get('site.release', { dryRun: false }) : held
+  await session.showItem('restore-step', steps)
+  if (held.length === 0) session.noteLast('no VM of this site waits for its release')
+  return exitOf(steps)
+}
+
 const failedStep =
   (kind: string, name: string) =>
   (error: unknown): RestoreStep => {

@@ -189,7 +189,7 @@ export const FEATURES = {
   },
   setups: {
     load: () => import('./setups/feature.ts'),
-    answers: ['owner-key', 'setup', 'site.confirm'],
+    answers: ['owner-key', 'setup', 'site.confirm', 'site.release'],
     isUsed: ({ agreement: { site } }) => backupRulesOf(site.state).length > 0,
   },
   sleep: {

@@ -8,8 +8,20 @@ const LENGTH_MAX = 160
 /** Every restored VM has this bar until its secrets and its network are back. A repeated restore finds it by that. */
 export const UNFINISHED = `${PREFIX}the restore of its site has not ended`
 
-export const mayRunAt = (sites: readonly string[]): string =>
-  shortened(`${PREFIX}it may run in the old mesh, at ${listed(sites)}`, LENGTH_MAX)
+/** The bar of a VM that the old mesh may have tells whether `site release` is to start that VM. */
+const HOLDS = {
+  running: `${PREFIX}it may run in the old mesh, at `,
+  stopped: `${PREFIX}it may have been started in the old mesh, at `,
+} as const
+type Wanted = keyof typeof HOLDS
+
+/** The text leaves room for the beginning of a misfit. */
+export const mayRunAt = (sites: readonly string[], wanted: Wanted): string =>
+  shortened(HOLDS[wanted] + listed(sites), LENGTH_MAX - 40)
+
+/** Returns the power state that a VM gets at its release, or undefined if it has no such bar, or a misfit too. */
+export const wantedAtRelease = (bar = ''): Wanted | undefined =>
+  (['running', 'stopped'] as const).find((wanted) => bar.startsWith(HOLDS[wanted]) && !bar.includes('; '))
 
 /** Adds to a VM's bar that it does not fit its host. Any other reason than the unfinished restore stays in front. */
 export const withMisfit = (bar: string, why: string): string =>

@@ -386,6 +386,7 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'vm backup journal --to /reel --plain',
     'vm delete journal --yes',
     'site restore /reel --plain',
+    'site release',
     'site confirm',
     'vm delete journal --yes',
   ],

@@ -311,7 +311,10 @@ export const RULES: readonly Rule[] = [
   meshAdmins(['raft.snapshot.save', 'raft.confirm'], [mesh.wholeMesh]),
   meshAdmins(['recovery-key.set', 'recovery-key.revoke', 'peer.address'], [mesh.wholeMesh]),
   // Whoever names an owner's key can read the site's secrets, and a set-up brings projects back.
-  meshAdmins(['owner-key.set', 'setup.restore', 'setup.restore-vm', 'site.confirm'], [mesh.wholeMesh]),
+  meshAdmins(
+    ['owner-key.set', 'setup.restore', 'setup.restore-vm', 'site.confirm', 'site.release'],
+    [mesh.wholeMesh],
+  ),
   meshAdmins(['site.recover.mesh'], [mesh.wholeMesh], { signed: SIGNED['site.recover.mesh'] }),
   meshAdmins(['site.witness'], [mesh.wholeMesh], { signed: SIGNED['site.witness'] }),
 

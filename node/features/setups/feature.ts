@@ -10,10 +10,11 @@ import type { Feature } from '../../toolkit/feature.ts'
 import type { Context } from './context.ts'
 import { OWNER_KEY } from './owner-key.ts'
 import { SETUP_RECORDS } from './records.ts'
+import { SITE_RELEASE } from './release.ts'
 import { SITE_RESTORE } from './restore.ts'
 import { SETUP_OFFERS, SETUP_SAVING } from './saving.ts'
 
 export const FEATURE = {
-  handlers: { ...OWNER_KEY, ...SETUP_RECORDS, ...SETUP_SAVING, ...SITE_RESTORE },
+  handlers: { ...OWNER_KEY, ...SETUP_RECORDS, ...SETUP_SAVING, ...SITE_RELEASE, ...SITE_RESTORE },
   loops: [SETUP_OFFERS],
 } satisfies Feature<Context>

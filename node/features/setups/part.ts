@@ -1,8 +1,9 @@
 /** The form of a row of parts.ts. */
 import type { z } from 'zod'
+import { describeFailure } from '../../../protocols/errors.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { type Routine, sleep } from '../../base/routine.ts'
+import { attempt, type Routine, sleep } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { RestoreStep } from '../../rpc/operations/setups.ts'
 import type { Context } from './context.ts'
@@ -59,4 +60,16 @@ export function* untilRestored({ jobs }: Context, job: string): Routine {
   while (jobs.get(job)?.state === 'running') yield* sleep(LOOK_MS)
   const { error = '', state } = jobs.get(job) ?? {}
   if (state !== 'done') refuse({ code: 'USAGE', why: `job ${job} has not restored it: ${error}` })
+}
+
+/** Runs the steps that restore something, one after another, and returns how each has ended. */
+export function* carryOut(steps: readonly Step[]): Routine<RestoreStep[]> {
+  const results: RestoreStep[] = []
+  for (const { run, ...step } of steps) {
+    if (run === undefined) continue
+    const outcome = yield* attempt(run())
+    if (outcome.ok) results.push({ ...step, action: 'restored', note: outcome.value ?? step.note })
+    else results.push({ ...step, action: 'failed', note: describeFailure(outcome.failure) })
+  }
+  return results
 }

@@ -7,21 +7,20 @@
  * Invariants: each step does only what the mesh lacks, so the command can be repeated. No VM starts before its network
  * has its rules.
  */
-import { describeFailure } from '../../../protocols/errors.ts'
 import { PROTECTED_SITES } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, type Routine } from '../../base/routine.ts'
+import type { Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
-import type { RestoreStep } from '../../rpc/operations/setups.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { catchUp, changeSite, proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
-import { isRestoreBar, UNFINISHED } from '../../vm/restore-bars.ts'
+import { isRestoreBar, UNFINISHED, wantedAtRelease } from '../../vm/restore-bars.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { repositoryAt } from '../backups/repository.ts'
 import { reclaimed } from '../networks/former-addresses.ts'
 import type { Context, Handlers } from './context.ts'
-import { byHand, lost, type Part, type Restoring, type Step, toRestore } from './part.ts'
+import { byHand, carryOut, lost, type Part, type Restoring, type Step, toRestore } from './part.ts'
 import { PARTS } from './parts.ts'
+import { unbar } from './release.ts'
 import { fleetRecord, hostRecord, vmRecord } from './shapes.ts'
 import { savedSetup } from './saved-setup.ts'
 import { type SavedVm, savedVms, shouldRun, specHere, stepOf } from './vms.ts'
@@ -72,13 +71,7 @@ export const SITE_RESTORE = {
         ({ kind, name }) => kind !== 'fleet' || !failedFleets.includes(name),
       ),
     ]
-    const results: RestoreStep[] = []
-    for (const { run, ...step } of steps) {
-      if (run === undefined) continue
-      const outcome = yield* attempt(run())
-      if (outcome.ok) results.push({ ...step, action: 'restored', note: outcome.value ?? step.note })
-      else results.push({ ...step, action: 'failed', note: describeFailure(outcome.failure) })
-    }
+    const results = yield* carryOut(steps)
     if (params.isComplete && results.every(({ action }) => action === 'restored')) {
       yield* proposeSite(context, { kind: 'site-restore', restore: 'unconfirmed' })
       context.ports.events.record('site-restored', {
@@ -159,17 +152,7 @@ function unbarring(context: Context, vm: SavedVm): Step | undefined {
   const { barred } = specHereOf(context, vm) ?? {}
   if (vm.live === undefined || !isRestoreBar(barred)) return undefined
   const { id: name } = vm.live
-  if (barred !== UNFINISHED)
-    return byHand('vm', vm.name, `${barred}; to release it: godwit vm set ${vm.name} --no-barred`)
-  return toRestore('vm', vm.name, '', function* () {
-    yield* askHere(context, 'vm.set', { name, changes: { barred: null }, dryRun: false })
-    if (!shouldRun(vm)) return undefined
-    const awaited = Object.values(context.agreement.site.state.vms).find(
-      (each) => vm.dependsOn.includes(each.name) && each.wanted !== 'running' && !specOf(each).barred,
-    )
-    // `vm.start` would wait in vain for a VM whose dependency is off.
-    if (awaited === undefined) yield* askHere(context, 'vm.start', { name, force: false })
-    else yield* proposeSite(context, { kind: 'vm-want', vm: name, wanted: 'running', kill: false })
-    return awaited && `it starts when ${awaited.name} runs`
-  })
+  if (barred === UNFINISHED) return toRestore('vm', vm.name, '', () => unbar(context, name, shouldRun(vm)))
+  const release = wantedAtRelease(barred) ? 'site release' : `vm set ${vm.name} --no-barred`
+  return byHand('vm', vm.name, `${barred}; to release it: godwit ${release}`)
 }

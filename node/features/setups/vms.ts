@@ -66,7 +66,7 @@ export function stepOf(vm: SavedVm, restoring: Restoring): Step {
   if (backup === undefined) return lost('vm', name, 'it has no backup here')
   const notes = [
     heldAt(vm, restoring).length > 0 &&
-      `it stays off, because it may run at ${heldAt(vm, restoring).join(', ')}`,
+      `it stays off until godwit site release, because it may run at ${heldAt(vm, restoring).join(', ')}`,
     record?.hasSecrets === true &&
       record.secrets === undefined &&
       "its secrets were not sealed for an owner's key",
@@ -103,7 +103,8 @@ export function specHere(
     nics,
     ...(pool !== undefined && { pool: Object.hasOwn(pools, pool) ? pools[pool] : pool }),
     ...(merged.protect && { protect: writtenHere(context, merged.protect, restoring) }),
-    barred: merged.barred ?? (held.length > 0 ? mayRunAt(held) : UNFINISHED),
+    barred:
+      merged.barred ?? (held.length > 0 ? mayRunAt(held, shouldRun(vm) ? 'running' : 'stopped') : UNFINISHED),
   }
   return withBridges({ spec: writeSpec(spec) }, bridges)
 }

@@ -111,6 +111,13 @@ export const SETUPS = {
     ...startsJob,
     reaches: 'files',
   },
+  /** Lets the VMs and fleets go on that a restore has held because another mesh may run them. */
+  'site.release': {
+    params: z.strictObject({ dryRun: flag }),
+    answer: z.array(restoreStep),
+    kind: 'restore-step',
+    changes: true,
+  },
   /** Ends the restore of this site, so that its schedules prune again. */
   'site.confirm': {
     params: z.strictObject({ dryRun: flag }),

@@ -47,13 +47,7 @@ export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
     'balance.start',
     'peer.sleep',
     'peer.wake',
-    'setup.restore',
-    'setup.restore-vm',
-    'site.confirm',
-    'site.protect',
-  ],
-  'It reads a backup as `backup.restore` does, and then is `volume.create` from an image.': [
-    'backup.restore-volume',
+    'site.release',
   ],
   'They end a host or a site for good, and the lab has none to spare. The chain does that with real peers.': [
     'peer.remove',

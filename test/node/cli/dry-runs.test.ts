@@ -73,6 +73,7 @@ const LINES: readonly (readonly [line: string, works: boolean, peer?: string])[]
   ['site overdraw hill', false],
   ['policy rollback', false],
   ['site confirm', true],
+  ['site release', true],
   ['site restore /nowhere', false],
   ['owner-key set --site hill', false],
   ['fleet pause nosuch', false],

@@ -1,4 +1,4 @@
-/** The rows of `site restore` and `site confirm`. node/cli/site-restoration.ts does the work. */
+/** The rows of `site restore`, `site release` and `site confirm`. node/cli/site-restoration.ts does the work. */
 import type { Answer } from '../../../rpc/operations.ts'
 import type { RestoreStep } from '../../../rpc/operations/setups.ts'
 import { moment, view } from '../../columns/column.ts'
@@ -6,6 +6,16 @@ import { type Command, instead, OWN } from '../../command.ts'
 import { DRY_RUN, YES_AT_TERMINAL } from '../../input/confirmation.ts'
 import { ACCESS, PLACE } from '../backup-access.ts'
 import { MAP_BRIDGE } from '../vms/vm-move.ts'
+
+const STEPS = {
+  'restore-step': view<RestoreStep>('name', [
+    'kind',
+    'name',
+    'action',
+    moment('from', ({ from }) => from ?? null),
+    'note',
+  ]),
+}
 
 export const SITE_RESTORE_COMMANDS: readonly Command[] = [
   {
@@ -35,18 +45,21 @@ export const SITE_RESTORE_COMMANDS: readonly Command[] = [
       ['site restore /mnt/nas/godwit --key-file owner.key --dry-run', 'show what would come back'],
       ['site restore /mnt/nas/godwit --key-file owner.key --map-bridge vmbr0=br0', 'on a new host'],
     ],
-    views: {
-      'restore-step': view<RestoreStep>('name', [
-        'kind',
-        'name',
-        'action',
-        moment('from', ({ from }) => from ?? null),
-        'note',
-      ]),
-    },
+    views: STEPS,
     ending: OWN,
     timeout: '24h',
     run: async (session) => (await import('../../site-restoration.ts')).restoreSite(session),
+  },
+  {
+    name: 'site release',
+    summary: 'Start the restored VMs and fleets that were held because the old mesh may run them',
+    about: 'Make sure first that no other site of the old mesh runs them, because this mesh cannot see that.',
+    options: [DRY_RUN, YES_AT_TERMINAL],
+    examples: [['site release', 'after site restore, when the other sites are lost too']],
+    views: STEPS,
+    ending: OWN,
+    timeout: '30m',
+    run: async (session) => (await import('../../site-restoration.ts')).releaseSite(session),
   },
   {
     name: 'site confirm',

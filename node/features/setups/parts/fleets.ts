@@ -9,6 +9,7 @@ import { placedIn } from '../../../state/fleets/fleet-vms.ts'
 import { fleetNamed } from '../../../state/fleets/mesh-fleets.ts'
 import { fleetAt } from '../../../state/fleets/site-fleets.ts'
 import { askHere } from '../../../toolkit/ask.ts'
+import { wantedAtRelease } from '../../../vm/restore-bars.ts'
 import { specOf } from '../../../vm/spec/stored-spec.ts'
 import type { Context } from '../context.ts'
 import { byHand, kept, part, toRestore } from '../part.ts'
@@ -72,6 +73,8 @@ function* takeBack(context: Context, { isHeld, name, vms: names }: SavedFleet): 
   const order = isHeld || !isWhole ? 'hold' : 'resume'
   yield* askHere(context, 'fleet.order', { name, order, dryRun: false })
   if (order === 'resume') return undefined
+  if (!isHeld && vms.some((vm) => wantedAtRelease(specOf(vm).barred)))
+    return 'it is held here until godwit site release'
   const why = isHeld ? 'as it was' : 'because a VM of it has not come back, or must stay off'
   return `it is held here, ${why}; to let it go on: godwit fleet resume ${name} --site ${context.config.identity.siteName}`
 }

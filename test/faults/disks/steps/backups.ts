@@ -2,12 +2,13 @@
 import { existsSync, writeFileSync } from 'node:fs'
 import { must } from '../../../e2e/support.ts'
 import { Guest } from '../guest.ts'
-import { adopt, capturing, deleteGuest } from '../guests.ts'
+import { adopt, capturing, createContainer, deleteGuest, volumesOf } from '../guests.ts'
 import type { Expected } from '../history.ts'
 import type { Host } from '../host.ts'
 import { perhapsInMerge } from '../merges.ts'
 import { patiently } from '../patience.ts'
 import type { World } from '../world.ts'
+import { untilFree } from './images.ts'
 import { restore } from './points.ts'
 import type { Steps } from './step.ts'
 
@@ -100,6 +101,42 @@ export const BACKUP_STEPS: Steps = {
       await deleteGuest(world, guest)
       for (const host of world.harbour) await world.type('image prune --yes', host)
       await world.type(`backup restore ${folderOf(world)} --all ${keyOf(world)} --yes`)
+      await adopt(world, guest.name, expected)
+    },
+  },
+  'backup-of-a-free-volume': {
+    uses: ['site.protect', 'backup.restore-volume'],
+    takes: 'container',
+    async run(world, guest) {
+      const { name } = (await volumesOf(world)).find(({ state }) => state === 'attached') ?? { name: '' }
+      await backUp(world, guest)
+      await perhapsInMerge(world, guest)
+      const { expected } = guest
+      await deleteGuest(world, guest)
+      await untilFree(world, name)
+      const repository = `${folderOf(world)} ${keyOf(world)}`
+      const writer = world.dice.pick(world.harbour)
+      await world.type(`site protect --backup ${repository}`, writer)
+      await patiently(`a backup of ${name}`, async () =>
+        (await world.type(`backup list ${repository}`, writer)).includes(`"volume:${name}"`),
+      )
+      await world.type('site protect --no-backups --yes', writer)
+      await world.type(`volume delete ${name} --yes`)
+      for (const host of world.harbour) await world.type('image prune --yes', host)
+      await world.type(`volume restore ${name} --from ${repository}`, world.dice.pick(world.hosts))
+      await createContainer(world, world.dice.pick(world.harbour), { name, expected })
+    },
+  },
+  'site-restore': {
+    uses: ['setup.restore', 'setup.restore-vm', 'site.confirm'],
+    async run(world, guest) {
+      await perhapsInMerge(world, guest)
+      const { expected } = await backUp(world, guest)
+      const { host } = guest
+      await deleteGuest(world, guest)
+      for (const each of world.hosts) await world.type('image prune --yes', each)
+      await world.type(`site restore ${folderOf(world)} ${keyOf(world)} --yes`, host)
+      await world.type('site confirm', host)
       await adopt(world, guest.name, expected)
     },
   },

@@ -175,7 +175,7 @@ test.serial(
 
 test.serial('in a new mesh, a VM that another site could run stays off until it is released', async (t) => {
   const old = await furnished(t, [HOME, PARENTS])
-  await old.type('vm protect db --replica parents')
+  await old.type('vm protect db spare --replica parents')
   old.run(60_000)
   const lab = blankAfter(t, old)
   const said = await lab.type(RESTORE)
@@ -185,8 +185,14 @@ test.serial('in a new mesh, a VM that another site could run stays off until it 
   t.regex(await lab.type('vm start db', 4), /may run in the old mesh, at parents/)
   await lab.type(RESTORE)
   t.deepEqual(lab.running(), ['home/app'])
-  await lab.type('vm set db --no-barred')
-  await lab.type('vm start db')
+  t.deepEqual(stepsIn(await lab.type('site release --dry-run --json')), [
+    'vm db: restore',
+    'vm spare: restore',
+  ])
+  t.deepEqual(lab.running(), ['home/app'])
+  await lab.type('site release')
+  t.deepEqual([lab.running(), specOf(lab.vm('spare')).barred], [['home/app', 'home/db'], undefined])
+  t.regex(await lab.type('site release'), /no VM of this site waits/)
 })
 
 test.serial('a site comes back into the mesh that has survived it, whose set-up wins', async (t) => {
