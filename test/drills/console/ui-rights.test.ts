@@ -19,7 +19,7 @@ const commonPages = (schedule: string): Page[] => [
   [
     'hill/till > Protection',
     /^till/,
-    `Console, Snapshot, Move, Power, More, Clone, Rename, Delete, List files, Restore as a new VM, Restore, ${schedule}, Add`,
+    `Console, Snapshot, Move, Power, More, Clone, Rename, Delete, List files, Download a file, Restore as a new VM, Restore, ${schedule}, Add`,
   ],
   ['hill', /^hill/, ''],
   ['Backups', /^Backups/, ''],
