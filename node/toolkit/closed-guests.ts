@@ -6,10 +6,11 @@
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Context } from './context.ts'
-import { findTarget, meansPeer } from './lookup.ts'
+import { findTarget, findVm, meansPeer } from './lookup.ts'
 import { isOffered, isRelated } from './relations.ts'
 import { homeOf } from '../state/mesh.ts'
 import { siteRule } from '../vm/protection/site-rule.ts'
+import type { BackupRule } from '../vm/spec/spec-protection.ts'
 import { specOf } from '../vm/spec/stored-spec.ts'
 import { isMethod, OPERATIONS, type Params } from '../rpc/operations.ts'
 import { hasChecks } from '../rpc/roles.ts'
@@ -57,11 +58,13 @@ export const takesChecks = ({ agreement, config }: Context, vm: VmId): boolean =
   config.guestAccess !== 'site' || agreement.site.state.vms[vm] !== undefined
 
 /** Whether the VM's protection rule names the peer as the writer of its backups. */
-export function isWriterOf(context: Context, vm: VmId, peer: PeerId): boolean {
-  const { protect, vms } = context.agreement.site.state
+export const isWriterOf = (context: Context, vm: VmId, peer: PeerId): boolean =>
+  backupsOf(context, vm).some(({ via }) => meansPeer(context, via, peer))
+
+function backupsOf({ agreement }: Context, vm: VmId): readonly BackupRule[] {
+  const { protect, vms } = agreement.site.state
   const record = vms[vm]
-  const rule = record && ruleInForce(specOf(record).protect, siteRule(protect))
-  return rule?.backups?.some(({ via }) => meansPeer(context, via, peer)) === true
+  return (record && ruleInForce(specOf(record).protect, siteRule(protect)).backups) ?? []
 }
 
 /** These operations export a guest's data or the host's configuration, or admit a peer or operator with this site's access. */
@@ -92,6 +95,8 @@ function wayIn(context: Context, from: PeerId, method: string, params: unknown):
   if (method === 'backup.capture') return isWriterOf(context, name, from) ? undefined : 'a backup'
   if (method === 'site.protect')
     return namesWriter(params as Params<'site.protect'>) ? 'a rule for backups' : undefined
+  if ((method === 'vm.protect' || method === 'vm.set') && addsBackups(context, name, params))
+    return 'a rule for backups'
   if (AROUND.has(method)) return method.replace('.', ' ')
   if (hasChecks(params)) return '--check'
   if (method === 'vm.set' && setsChecks(params)) return '--health'
@@ -117,6 +122,27 @@ const setsChecks = (params: unknown): boolean =>
   hasChecks(
     (params as { readonly changes?: { readonly health?: unknown } } | null | undefined)?.changes?.health,
   )
+
+type RuleChange = {
+  readonly addBackup?: unknown
+  readonly changes?: { readonly backups?: unknown; readonly protect?: { readonly backups?: unknown } }
+}
+
+/**
+ * Whether a `vm.protect` or a `vm.set` names a writer, a repository or a drill's command that the VM does not have yet.
+ * The rules that it has may be repeated, because a patch replaces the whole list.
+ */
+function addsBackups(context: Context, name: string, params: unknown): boolean {
+  const { addBackup, changes } = { ...(params as RuleChange) }
+  const vm = findVm(context, String(name))
+  const present = vm.ok ? backupsOf(context, vm.value.id) : []
+  return [addBackup, changes?.backups, changes?.protect?.backups]
+    .flatMap((rules) => (rules ?? []) as Partial<BackupRule>[])
+    .some(
+      (rule) =>
+        !present.some(({ check, to, via }) => to === rule?.to && via === rule.via && check === rule.check),
+    )
+}
 
 /** Whether a `site.protect` names a writer of backups, which may then read the disks of all guests. */
 const namesWriter = ({ addBackup, changes }: Params<'site.protect'>): boolean =>

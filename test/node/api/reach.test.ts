@@ -136,6 +136,31 @@ test.serial('a host that is closed to other sites lets its own site in, and no o
   })
 })
 
+test.serial('a closed host takes no new rule for backups from another site', (t) => {
+  const own = { to: '/nas', via: 'aa/aa-2', every: '1d' }
+  const setting = (...backups: object[]) => ({ changes: { protect: { backups } }, dryRun: true })
+  t.is(codeOf(typed('aa-1', 'vm.protect', { addBackup: own })), 'ok')
+  whileClosed('aa-1', () =>
+    whileClosed('aa-2', () => {
+      for (const rule of [
+        { ...own, via: 'bb/bb-1' },
+        { ...own, to: '/shared' },
+        { ...own, drill: '1d', check: 'cat /etc/shadow' },
+      ])
+        for (const [method, params] of [
+          ['vm.protect', { addBackup: rule, dryRun: true }],
+          ['vm.protect', { changes: { backups: [rule] }, dryRun: true }],
+          ['vm.set', setting(rule)],
+        ] as const) {
+          t.is(codeOf(typed('bb-2', method, params)), 'GUESTS_CLOSED', method)
+          t.is(codeOf(typed('aa-2', method, params)), 'ok', method)
+        }
+      t.is(codeOf(typed('bb-2', 'vm.set', setting({ ...own, every: '6h' }))), 'ok')
+    }),
+  )
+  t.is(codeOf(typed('aa-1', 'vm.protect', { removeBackup: '/nas' })), 'ok')
+})
+
 test.serial('another site does not get in through an open peer of the site, nor with a laptop', (t) => {
   const [aa2 = '', bb1 = ''] = ['aa-2', 'bb-1'].map((name) => mesh.host(name).terms.id)
   whileClosed('aa-1', () => {
