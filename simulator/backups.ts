@@ -9,6 +9,7 @@ import { type Done, must, refuse } from '../protocols/outcome.ts'
 import { contentOf } from '../protocols/points.ts'
 import type { Shape } from '../protocols/shape.ts'
 import { type Backup, type Backups, type Task } from '../storage/backup/backups.ts'
+import { accessIn } from '../storage/backup/known-places.ts'
 import { damaged } from '../storage/backup/objects.ts'
 import { backup as backupShape, drill as drillShape, nameOf } from '../storage/backup/repository.ts'
 import { setupFolder, setupName, versionsIn } from '../storage/backup/setups.ts'
@@ -63,7 +64,18 @@ export class SimBackups implements Backups {
     })
 
   endpoint: Backups['endpoint'] = (place, done) =>
-    this.#later(0, done, () => this.#ports.known.get(place)?.endpoint)
+    this.#later(0, done, () => this.#ports.known.get(place)?.login?.endpoint)
+
+  access: Backups['access'] = (place, done) =>
+    this.#later(0, done, () => accessIn(this.#ports.known.get(place)))
+
+  marker: Backups['marker'] = (place, login, done) =>
+    this.#later(MS.record, done, () =>
+      this.#ports.places.marker(place, login ?? this.#ports.known.get(place)?.login),
+    )
+
+  renewKey: Backups['renewKey'] = (place, renewal, done) =>
+    this.#later(MS.record, done, () => this.#ports.places.renewKey(place, renewal, this.#ports.known))
 
   list: Backups['list'] = (place, vm, done) =>
     this.#at(place, {}, done, () => ({
@@ -128,11 +140,11 @@ export class SimBackups implements Backups {
 
   keyToSeal: Backups['keyToSeal'] = (place, owner, done) =>
     this.#at(place, { writes: true }, done, ({ key, sealedKeys }) =>
-      sealedKeys.has(owner) ? undefined : key,
+      sealedKeys.get(owner)?.key === key ? undefined : key,
     )
 
-  writeSealedKey: Backups['writeSealedKey'] = (place, owner, sealed, done) =>
-    this.#at(place, { writes: true }, done, ({ sealedKeys }) => void sealedKeys.set(owner, sealed))
+  writeSealedKey: Backups['writeSealedKey'] = (place, owner, key, sealed, done) =>
+    this.#at(place, { writes: true }, done, ({ sealedKeys }) => void sealedKeys.set(owner, { key, sealed }))
 
   sealedKey: Backups['sealedKey'] = (place, owner, _login, done) =>
     this.#later(MS.record, done, () => this.#ports.places.sealedKey(place, owner))

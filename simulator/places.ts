@@ -5,16 +5,27 @@
 import { hash } from 'node:crypto'
 import { GodwitError } from '../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../protocols/ids.ts'
-import { type Backup, type Opened, type Opening, silentPlace } from '../storage/backup/backups.ts'
+import {
+  type Backup,
+  type Login,
+  type Marker,
+  type Opened,
+  type Opening,
+  type Renewal,
+  silentPlace,
+} from '../storage/backup/backups.ts'
 import { unusable } from '../storage/backup/objects.ts'
 import { inOrder } from '../storage/backup/order.ts'
+import { historyAfter, isRenewalDue, type KeyHistory } from '../storage/backup/renewal.ts'
 import { type Drill, noRepository } from '../storage/backup/repository.ts'
-import { keyIn } from '../storage/backup/sealing.ts'
+import { fingerprintOfKey, keyIn } from '../storage/backup/sealing.ts'
 import type { Manifest } from '../storage/images/manifest.ts'
 
 export type SimRepository = {
   /** The encryption key, or undefined for an unencrypted repository. */
-  readonly key: string | undefined
+  key: string | undefined
+  /** The history of that key, if it has replaced others. */
+  history?: KeyHistory
   /** The backup records, keyed by the names that they have in a real repository. */
   readonly records: Map<string, Backup>
   readonly manifests: Map<ImageId, Manifest>
@@ -22,8 +33,8 @@ export type SimRepository = {
   readonly drills: Map<string, Drill>
   /** The JSON of each version of a set-up, keyed by its name in a real repository. */
   readonly setups: Map<string, string>
-  /** The repository's key as it was sealed for each owner. */
-  readonly sealedKeys: Map<string, string>
+  /** The repository's key as it was last sealed for each owner. */
+  readonly sealedKeys: Map<string, { readonly key: string; readonly sealed: string }>
   /** The locks of backups in progress. A lock ends with its peer. */
   readonly locks: Set<{ readonly life: { readonly alive: boolean } }>
 }
@@ -32,7 +43,9 @@ export type SimRepository = {
 export type KnownPlace = {
   readonly keys: readonly string[]
   readonly plain: boolean
-  readonly endpoint: string | undefined
+  readonly allowsSecrets: boolean
+  readonly login: Login | undefined
+  readonly sharesLogin: boolean | undefined
   readonly isDisconnected?: true
 }
 
@@ -67,17 +80,21 @@ export class SimPlaces {
       if (!plain && keys.length === 0) keys.push(simKey(place))
       this.repositories.set(place, emptyRepository(plain ? undefined : keys[0]))
     }
-    const { key } = this.#reach(place) as SimRepository
+    const { history, key } = this.#reach(place) as SimRepository
     if (plain && key !== undefined) refuse(`the backups in ${place} are encrypted: leave --plain out`)
-    if (key !== undefined && given !== undefined && key !== given)
+    if (key !== undefined && given !== undefined && key !== given && !history?.earlier.includes(given))
       throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: true })
     const now = {
       keys,
       plain: plain || before?.plain === true,
-      endpoint: login?.endpoint ?? before?.endpoint,
+      allowsSecrets: opening.allowsSecrets === true || before?.allowsSecrets === true,
+      login: login ? { ...before?.login, ...login } : before?.login,
+      sharesLogin: opening.sharesLogin ?? before?.sharesLogin,
     }
     this.connect(place, now, writes)
     known.set(place, now)
+    if (key !== undefined && !keys.includes(key))
+      return { key: keys[0] as string, isFresh: false, isReplaced: true }
     return { ...(key && { key }), isFresh: key !== undefined && key !== given && !before?.keys.includes(key) }
   }
 
@@ -93,7 +110,8 @@ export class SimPlaces {
     const hasKey = known.keys.length > 0
     if (repository.key === undefined && !known.plain && (writes || hasKey))
       throw unusable(place, 'its backups are not encrypted', 'add --plain to use it all the same')
-    if (repository.key !== undefined && !known.keys.includes(repository.key))
+    const usable = [repository.key, ...(writes ? [] : (repository.history?.earlier ?? []))]
+    if (repository.key !== undefined && !known.keys.some((key) => usable.includes(key)))
       throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: hasKey })
     return repository
   }
@@ -102,7 +120,27 @@ export class SimPlaces {
   sealedKey(place: string, owner: string): string | undefined {
     const repository = this.#reach(place)
     if (repository === undefined) throw noRepository(place)
-    return repository.sealedKeys.get(owner)
+    return repository.sealedKeys.get(owner)?.sealed
+  }
+
+  /** @throws GodwitError if the repository is missing or down, or is a bucket and there are no credentials. */
+  marker(place: string, login: Login | undefined): Marker {
+    if (place.startsWith('s3://') && !login?.secretAccessKey)
+      throw unusable(place, 'this peer has no credentials for it')
+    const repository = this.#reach(place)
+    if (repository === undefined) throw noRepository(place)
+    return repository.key === undefined ? {} : { fingerprint: fingerprintOfKey(repository.key) }
+  }
+
+  renewKey(place: string, renewal: Renewal, known: Map<string, KnownPlace>): boolean {
+    const own = known.get(place) as KnownPlace
+    const repository = this.connect(place, own, true)
+    if (repository.key === undefined || !isRenewalDue(repository.history, renewal)) return false
+    repository.history = historyAfter(repository.history, own.keys, renewal)
+    repository.key = renewal.key
+    repository.sealedKeys.set(renewal.owner, renewal)
+    known.set(place, { ...own, keys: [renewal.key, ...own.keys] })
+    return true
   }
 
   #reach(place: string): SimRepository | undefined {

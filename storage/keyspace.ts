@@ -99,6 +99,10 @@ export const KEYSPACE = {
     what: "what this peer's backups, verifications and drills have found wrong",
   },
   ping: { prefix: 'ping/', what: 'URLs that this peer calls after a complete run of scheduled backups' },
+  shared: {
+    prefix: 'shared/',
+    what: 'backup repositories in which this host can stand in for another writer',
+  },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   incomplete: {
     prefix: 'incomplete/',

@@ -43,7 +43,7 @@ const TABLE: Table = {
     'node/cluster/{agreement/backup-generations,agreement/rival-generations,data-folder/restored-host}',
     'node/cluster/{peers/removed-destination,raft/group,raft/slow-hosts}',
     'node/features/points/deltas',
-    'node/features/backups/{pings,site-rule,slow-sites}',
+    'node/features/backups/{keys,pings,site-rule,slow-sites}',
     'node/features/{background-work,balance/loop,hosts/inventory,jobs/restarts,monitoring/absences,placement/sites}',
     'node/features/vms/{acknowledged-commands,arriving-vms,failing-start,lists,silent-hosts,work-completion}',
     'node/features/{backups/drill,failover/between-sites,failover/broken-path,failover/lost-majority}',

@@ -5,8 +5,9 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { writesFor } from './backup-writers.ts'
 import type { Context } from './context.ts'
-import { findTarget, findVm, meansPeer } from './lookup.ts'
+import { findTarget, findVm } from './lookup.ts'
 import { isOffered, isRelated } from './relations.ts'
 import { homeOf } from '../state/mesh.ts'
 import { siteRule } from '../vm/protection/site-rule.ts'
@@ -57,9 +58,9 @@ export const refusesOperator =
 export const takesChecks = ({ agreement, config }: Context, vm: VmId): boolean =>
   config.guestAccess !== 'site' || agreement.site.state.vms[vm] !== undefined
 
-/** Whether the VM's protection rule names the peer as the writer of its backups. */
+/** Whether the VM's protection rule has the peer write its backups. */
 export const isWriterOf = (context: Context, vm: VmId, peer: PeerId): boolean =>
-  backupsOf(context, vm).some(({ via }) => meansPeer(context, via, peer))
+  backupsOf(context, vm).some((rule) => writesFor(context, rule, peer))
 
 function backupsOf({ agreement }: Context, vm: VmId): readonly BackupRule[] {
   const { protect, vms } = agreement.site.state

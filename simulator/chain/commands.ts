@@ -435,7 +435,7 @@ export const ERRANDS: readonly (readonly string[])[] = [
   ],
   [
     'volume create album --size 1MiB --image base',
-    'site protect --backup /vault --every 30s --plain --ping https://monitor.example/nightly',
+    'site protect --backup /vault --every 30s --plain --yes --ping https://monitor.example/nightly',
     'vm create clerk --image base',
     'vm protect clerk --no-backups --yes',
     'vm delete clerk --yes',

@@ -172,7 +172,7 @@ async function prepare({
     cluster.ask(
       cluster.host(`${OFFICE}-1`),
       'backup.open',
-      { path, plain: true, writes: true, isNew: true },
+      { path, plain: true, allowsSecrets: true, writes: true, isNew: true },
       must,
     )
   await terminals.sleep(OPENING_MS - world.nowMs)

@@ -1,6 +1,6 @@
 /**
  * Port: the backup repositories that this peer uses. Each is named by its location, called its *place*: the absolute
- * path of a folder, or s3://bucket/path. Keys and credentials are passed to `open` and stay on this host.
+ * path of a folder, or s3://bucket/path. Keys and credentials are passed to `open`, and this host stores them.
  * peer-backups.ts has the real implementation.
  */
 import type { GodwitError } from '../../protocols/errors.ts'
@@ -8,10 +8,10 @@ import type { Done } from '../../protocols/outcome.ts'
 import type { Point } from '../../protocols/points.ts'
 import type { ChunkStore, ManifestStore } from '../images/chunk-store.ts'
 import { isFolder, unusable } from './objects.ts'
-import type { Backup, Drill, Listing, Named } from './repository.ts'
+import type { Backup, Drill, Listing, Marker, Named } from './repository.ts'
 import type { SetupVersion } from './setups.ts'
 
-export type { Backup, Listing, Named, SetupVersion }
+export type { Backup, Listing, Marker, Named, SetupVersion }
 
 export type Stores = { readonly chunks: ChunkStore; readonly manifests: ManifestStore }
 
@@ -38,6 +38,10 @@ export type Opening = {
   readonly key?: string | undefined
   readonly login?: Login | undefined
   readonly plain: boolean
+  /** Whether an operator has confirmed that VMs with secrets are backed up here without encryption. It stays set. */
+  readonly allowsSecrets?: boolean | undefined
+  /** Whether other hosts of the site may get the login. When absent, the last choice stays. */
+  readonly sharesLogin?: boolean | undefined
   /** Whether backups will be written. If so, a repository is created where there is none. */
   readonly writes: boolean
   /**
@@ -49,9 +53,28 @@ export type Opening = {
 
 /**
  * The result of opening a repository. `key` is absent if the repository is unencrypted. `isFresh` means that this peer
- * generated the key, and no operator has seen it.
+ * generated the key, and no operator has seen it. `isReplaced` means that later backups have a key that this peer lacks.
  */
-export type Opened = { readonly key?: string; readonly isFresh: boolean }
+export type Opened = { readonly key?: string; readonly isFresh: boolean; readonly isReplaced?: true }
+
+/** This is what a peer may pass on to other hosts about a repository. `login` is absent unless an operator shares it. */
+export type Access = {
+  readonly keys: readonly string[]
+  readonly login?: Login | undefined
+  readonly plain: boolean
+  readonly allowsSecrets: boolean
+}
+
+/** A renewal offers a repository a new key, which the `stolen` peers have never had. */
+export type Renewal = {
+  readonly key: string
+  readonly stolen: readonly string[]
+  /** The id of this peer's site. */
+  readonly site: string
+  /** The fingerprint of that site's owner's key, for which `sealed` holds `key`. */
+  readonly owner: string
+  readonly sealed: string
+}
 
 export type Order = Pick<Backup, 'position' | 'schedule' | 'site' | 'storedMs' | 'volume'> & {
   readonly point: Point
@@ -91,6 +114,12 @@ export type Backups = {
   places(done: Done<string[]>): void
   /** Leaves a repository out of `places` until it is opened again. It does not access the repository, and keeps its keys. */
   disconnect(place: string, done: Done<void>): void
+  /** Returns what this peer has stored about a repository. It does not access the repository. */
+  access(place: string, done: Done<Access>): void
+  /** Reads a repository's marker. This works before the repository is opened. */
+  marker(place: string, login: Login | undefined, done: Done<Marker>): void
+  /** Replaces the repository's key if one of the stolen peers may have it (renewal.ts). Returns whether it did. */
+  renewKey(place: string, renewal: Renewal, done: Done<boolean>): void
   /** Returns the URL that an operator has given for the server of a bucket. */
   endpoint(place: string, done: Done<string | undefined>): void
   /**
@@ -122,7 +151,7 @@ export type Backups = {
   writeSetup(place: string, version: SetupVersion, content: object, done: Done<void>): void
   /** Returns the repository's key, unless the repository has none, or already holds it sealed for this owner. */
   keyToSeal(place: string, owner: string, done: Done<string | undefined>): void
-  writeSealedKey(place: string, owner: string, sealed: string, done: Done<void>): void
-  /** Reads the repository's key as it was sealed for an owner. This works before the repository is opened. */
+  writeSealedKey(place: string, owner: string, key: string, sealed: string, done: Done<void>): void
+  /** Reads the newest key of the repository that was sealed for an owner. This works before the repository is opened. */
   sealedKey(place: string, owner: string, login: Login | undefined, done: Done<string | undefined>): void
 }

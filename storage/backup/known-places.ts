@@ -3,15 +3,18 @@ import { readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import { writeWhole } from '../files/system/durable.ts'
-import type { Login } from './backups.ts'
+import type { Access, Login } from './backups.ts'
 
 export type Known = {
   readonly place: string
-  /** The encryption keys, newest first. There are several if disks are rotated at one mount point. */
+  /** The encryption keys, newest first. There are several if one was replaced, or disks are rotated at one mount point. */
   readonly keys: readonly string[]
   readonly login?: Login | undefined
   /** Whether an operator has allowed unencrypted backups at this location. */
   readonly plain: boolean
+  /** Whether that includes VMs with secrets. A file of release 0.3.0 lacks the field, and then `plain` includes them. */
+  readonly allowsSecrets?: boolean
+  readonly sharesLogin?: boolean | undefined
   /** Whether this peer has ever opened a repository at this location. */
   readonly isUsed: boolean
 }
@@ -26,6 +29,11 @@ export async function readKnown(path: string): Promise<Known | undefined> {
       ? new GodwitError({ code: 'DATA_CORRUPT', what: path, why: 'it is not JSON' })
       : error
   }
+}
+
+export function accessIn(known: Partial<Known> = {}): Access {
+  const { keys = [], login, plain = false, allowsSecrets = plain, sharesLogin } = known
+  return { keys, plain, allowsSecrets, ...(sharesLogin && { login }) }
 }
 
 /**

@@ -101,6 +101,13 @@ export function openBackups(
     places: (done) => answer(done, async () => (await import('./known-places.ts')).usedPlaces(placesFolder)),
     disconnect: (place, done) =>
       answer(done, async () => (await import('./known-places.ts')).markDisconnected(fileOf(place))),
+    access: (place, done) =>
+      answer(done, async () => {
+        const { accessIn, readKnown } = await import('./known-places.ts')
+        return accessIn(await readKnown(fileOf(place)))
+      }),
+    marker: (place, login, done) => call(place, 'marker', [login], done),
+    renewKey: (place, renewal, done) => call(place, 'renewKey', [renewal], done),
     endpoint: (place, done) => call(place, 'endpoint', [], done),
     list: (place, vm, done) => call(place, 'list', [vm], done),
     save: (place, order, task, done) => call(place, 'save', [order], done, task),
@@ -114,7 +121,8 @@ export function openBackups(
     readSetup: (place, version, done) => call(place, 'readSetup', [version], done),
     writeSetup: (place, version, content, done) => call(place, 'writeSetup', [version, content], done),
     keyToSeal: (place, owner, done) => call(place, 'keyToSeal', [owner], done),
-    writeSealedKey: (place, owner, sealed, done) => call(place, 'writeSealedKey', [owner, sealed], done),
+    writeSealedKey: (place, owner, key, sealed, done) =>
+      call(place, 'writeSealedKey', [owner, key, sealed], done),
     sealedKey: (place, owner, login, done) => call(place, 'sealedKey', [owner, login], done),
     async close() {
       isClosed = true

@@ -2,7 +2,7 @@
  * Implements the operations of backups.ts on one real folder or bucket. They run in that repository's child process
  * (place-process.ts).
  */
-import type { Backup, Login, Named, Opening, Order, Task } from './backups.ts'
+import type { Backup, Login, Named, Opening, Order, Renewal, Task } from './backups.ts'
 import type { Link } from './bucket-client.ts'
 import { IndexFiles } from './index-files.ts'
 import { load } from './load.ts'
@@ -23,6 +23,7 @@ import {
   writeRecord,
 } from './repository.ts'
 import { save } from './save.ts'
+import { fingerprintOfKey } from './sealing.ts'
 import { sealedKeyName, setupFolder, setupName, type SetupVersion, versionsIn } from './setups.ts'
 import type { SilenceWatch } from './silence.ts'
 import { keepSpare, usingSpare } from './spare.ts'
@@ -62,6 +63,8 @@ export function placeWork(terms: PlaceTerms, local: LocalImages, silence: Silenc
 
   return {
     open: (_: Task, opening: Opening) => place.open(opening),
+    marker: (_: Task, login: Login | undefined) => place.marker(login),
+    renewKey: (_: Task, renewal: Renewal) => place.renewKey(renewal, owner),
     endpoint: () => place.endpoint(),
     list: async (task: Task, vm: string | undefined) => readBackups(await connect(task), vm),
     async save(task: Task, order: Order) {
@@ -105,8 +108,8 @@ export function placeWork(terms: PlaceTerms, local: LocalImages, silence: Silenc
     writeSetup: async (task: Task, version: SetupVersion, content: object) =>
       writeRecord(await connect(task, true), setupName(version), content),
     keyToSeal: (_: Task, id: string) => place.keyToSeal(id),
-    writeSealedKey: async (task: Task, id: string, sealed: string) =>
-      (await connect(task, true)).objects.put(sealedKeyName(id), Buffer.from(sealed)),
+    writeSealedKey: async (task: Task, id: string, key: string, sealed: string) =>
+      (await connect(task, true)).objects.put(sealedKeyName(id, fingerprintOfKey(key)), Buffer.from(sealed)),
     sealedKey: (_: Task, id: string, login: Login | undefined) => place.sealedKey(id, login),
   }
 }

@@ -9,15 +9,25 @@ import { dirname } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import { writeWhole } from '../files/system/durable.ts'
 import { turns } from '../files/system/turns.ts'
-import type { Login, Opened, Opening, Task } from './backups.ts'
+import type { Login, Opened, Opening, Renewal, Task } from './backups.ts'
 import type { Link } from './bucket-client.ts'
 import { folderObjects, whyUnmounted } from './folder.ts'
+import type { Owner } from './locks.ts'
 import { counting, isFolder, type Objects, unusable } from './objects.ts'
-import { createRepository, noRepository, openRepository, readMarker, type Repository } from './repository.ts'
-import { encrypting, keyIn, newKey } from './sealing.ts'
+import { readHistory, renewKey } from './renewal.ts'
+import {
+  createRepository,
+  fingerprintsIn,
+  type Marker,
+  noRepository,
+  openRepository,
+  readMarker,
+  type Repository,
+} from './repository.ts'
+import { fingerprintOfKey, keyIn, keyWith, newKey } from './sealing.ts'
 import { SEALED_KEY_BYTES_MAX, sealedKeyName } from './setups.ts'
 import type { SilenceWatch } from './silence.ts'
-import { type Known, markConnected, readKnown } from './known-places.ts'
+import { accessIn, type Known, markConnected, readKnown } from './known-places.ts'
 
 export class RepositoryAccess {
   readonly #place: string
@@ -53,31 +63,67 @@ export class RepositoryAccess {
     const objects = await this.#objects(known)
     const marker = await readMarker(objects)
     if (marker === undefined) throw noRepository(place)
-    return openRepository(count ? counting(objects, count) : objects, keyFor(marker, known, writes))
-  }
-
-  async keyToSeal(owner: string): Promise<string | undefined> {
-    const { sealer } = await this.connect(true)
-    if (sealer.fingerprint === undefined || (await this.sealedKey(owner)) !== undefined) return undefined
-    return (await readKnown(this.#file))?.keys.find(
-      (key) => encrypting(key).fingerprint === sealer.fingerprint,
+    return openRepository(
+      count ? counting(objects, count) : objects,
+      keyFor(marker, known, writes),
+      known.keys,
     )
   }
 
-  async sealedKey(owner: string, login?: Login): Promise<string | undefined> {
-    const known = await readKnown(this.#file)
-    const objects = await this.#objects({ place: this.#place, login: { ...known?.login, ...login } })
-    if ((await readMarker(objects)) === undefined) throw noRepository(this.#place)
-    return (await objects.get(sealedKeyName(owner), { start: 0, length: SEALED_KEY_BYTES_MAX }))?.toString()
+  async marker(login?: Login): Promise<Marker> {
+    return (await this.#look(login)).marker
   }
 
-  async #open({ isNew, key: typed, login, plain, writes }: Opening): Promise<Opened> {
+  renewKey(renewal: Renewal, owner: Owner): Promise<boolean> {
+    return this.#inTurn(async () => {
+      const { known, marker, objects } = await this.#look()
+      const key = known && keyFor(marker, known, true)
+      if (known === undefined || key === undefined || marker.fingerprint === undefined) return false
+      const keep = () => this.#write({ ...known, keys: [renewal.key, ...known.keys] })
+      return renewKey(objects, { owner, key, keys: known.keys, keep }, renewal)
+    })
+  }
+
+  async keyToSeal(owner: string): Promise<string | undefined> {
+    const { objects, sealer } = await this.connect(true)
+    const { fingerprint } = sealer
+    if (fingerprint === undefined || (await readSealedKey(objects, owner, fingerprint))) return undefined
+    return keyWith((await readKnown(this.#file))?.keys ?? [], [fingerprint])
+  }
+
+  async sealedKey(owner: string, login?: Login): Promise<string | undefined> {
+    const { marker, objects } = await this.#look(login)
+    for (const fingerprint of fingerprintsIn(marker)) {
+      const sealed = await readSealedKey(objects, owner, fingerprint)
+      if (sealed !== undefined) return sealed
+    }
+    return undefined
+  }
+
+  /** Reaches the repository without a key. */
+  async #look(login?: Login): Promise<{ known: Known | undefined; marker: Marker; objects: Objects }> {
+    const known = await readKnown(this.#file)
+    const objects = await this.#objects({ place: this.#place, login: { ...known?.login, ...login } })
+    const marker = await readMarker(objects)
+    if (marker === undefined) throw noRepository(this.#place)
+    return { known, marker, objects }
+  }
+
+  async #open({
+    allowsSecrets,
+    isNew,
+    key: typed,
+    login,
+    plain,
+    sharesLogin,
+    writes,
+  }: Opening): Promise<Opened> {
     const place = this.#place
     const given =
       typed === undefined
         ? undefined
         : (keyIn(typed) ?? refuse('the file has no key of backups, or a digit of the key is wrong'))
-    const before = (await readKnown(this.#file)) ?? { place, keys: [], plain: false, isUsed: false }
+    const before: Known = (await readKnown(this.#file)) ?? { place, keys: [], plain: false, isUsed: false }
     const keys = [...new Set([given ?? [], before.keys].flat())]
     // Credentials with which an operator only reads do not replace those that scheduled backups need.
     const keepsLogin =
@@ -86,6 +132,8 @@ export class RepositoryAccess {
       ...before,
       keys,
       plain: before.plain || plain,
+      allowsSecrets: accessIn(before).allowsSecrets || allowsSecrets === true,
+      sharesLogin: sharesLogin ?? before.sharesLogin,
       login: keepsLogin ? before.login : { ...before.login, ...login },
     }
     const objects = await this.#objects(known)
@@ -100,15 +148,20 @@ export class RepositoryAccess {
     }
     if (plain && marker.fingerprint !== undefined)
       refuse(`the backups in ${place} are encrypted: leave --plain out`)
+    if (given !== undefined && marker.fingerprint !== undefined) {
+      if (keyWith([given], fingerprintsIn(marker)) === undefined)
+        throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: true })
+      const history = marker.earlier && (await readHistory(objects, given))
+      known = { ...known, keys: [...new Set([...known.keys, ...(history?.earlier ?? [])])] }
+    }
     const key = keyFor(marker, known, writes)
-    if (key !== undefined && given !== undefined && key !== given)
-      throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: true })
     await openRepository(objects, key)
     known = { ...known, isUsed: true }
     if (JSON.stringify(known) !== JSON.stringify(before)) await this.#write(known)
     await markConnected(this.#file)
     const isFresh = key !== undefined && key !== given && !(before.isUsed && before.keys.includes(key))
-    return { ...(key && { key }), isFresh }
+    const isReplaced = key !== undefined && fingerprintOfKey(key) !== marker.fingerprint
+    return { ...(key && { key }), isFresh, ...(isReplaced && { isReplaced }) }
   }
 
   async #write(known: Known): Promise<void> {
@@ -138,15 +191,17 @@ const isSameServer = ({ login }: Known, { endpoint = login?.endpoint }: Login): 
  * Anyone who can write to the repository can replace its marker file, which says whether it is encrypted. So an
  * unencrypted repository is accepted only if an operator has allowed that, or only reads and has no key.
  */
-function keyFor(
-  { fingerprint }: { fingerprint?: string },
-  { keys, plain }: Known,
-  writes: boolean,
-): string | undefined {
-  if (fingerprint !== undefined)
-    return keys.find((key) => encrypting(key).fingerprint === fingerprint) ?? keys[0]
-  return plain ? undefined : (keys[0] ?? (writes ? newKey() : undefined))
+function keyFor(marker: Marker, { keys, place, plain }: Known, writes: boolean): string | undefined {
+  if (marker.fingerprint === undefined)
+    return plain ? undefined : (keys[0] ?? (writes ? newKey() : undefined))
+  // Nothing is written with a key that was replaced, because a thief may have that key.
+  const key = keyWith(keys, writes ? [marker.fingerprint] : fingerprintsIn(marker))
+  if (key === undefined) throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: keys.length > 0 })
+  return key
 }
+
+const readSealedKey = async (objects: Objects, owner: string, key: string): Promise<string | undefined> =>
+  (await objects.get(sealedKeyName(owner, key), { start: 0, length: SEALED_KEY_BYTES_MAX }))?.toString()
 
 async function refuseUnmounted({ isUsed, place }: Known): Promise<void> {
   const next = `${isFolder(place) ? 'mount the disk; ' : ''}to start new backups there, add --new`

@@ -31,7 +31,7 @@ import {
 } from './objects.ts'
 import { inOrder } from './order.ts'
 import type { IndexCache } from './pack-index.ts'
-import { encrypting, PLAIN, type Sealer } from './sealing.ts'
+import { encrypting, fingerprintOfKey, PLAIN, type Sealer } from './sealing.ts'
 
 export type Repository = {
   readonly objects: Objects
@@ -40,7 +40,23 @@ export type Repository = {
 }
 
 const FORMAT = 'godwit-backup'
-const VERSION = 1
+/** Version 2 is for a repository whose key was replaced. A peer that knows only one key would take its older objects for damage. */
+const VERSION = 2
+const MARKER_BYTES_MAX = 65_536
+
+/**
+ * `fingerprint` is that of the present key, and `earlier` has those of the keys that it has replaced, newest first. An
+ * unencrypted repository has neither, but a random `id`, unless release 0.3.0 has made it.
+ */
+export type Marker = {
+  readonly fingerprint?: string
+  readonly earlier?: readonly string[]
+  readonly id?: string
+}
+
+/** Returns the fingerprints of the keys that open a repository, newest first. An earlier key opens the backups of its time. */
+export const fingerprintsIn = ({ earlier = [], fingerprint }: Marker): string[] =>
+  fingerprint === undefined ? [] : [fingerprint, ...earlier]
 
 const count = integer(0, 2 ** 52)
 
@@ -111,21 +127,19 @@ export const randomName = (): string => randomBytes(16).toString('hex')
 export type Named = { readonly point: { readonly id: string; readonly vm: string } }
 export const nameOf = ({ point: { id, vm } }: Named): string => `points/${vm}/${id}`
 
-/**
- * Reads the repository's marker, or returns `undefined` if there is no repository. `fingerprint` is absent if the
- * repository is unencrypted.
- */
-export async function readMarker(objects: Objects): Promise<{ fingerprint?: string } | undefined> {
-  const content = await objects.get(MARKER, { start: 0, length: 4_096 })
+/** Reads the repository's marker, or returns `undefined` if there is no repository. */
+export async function readMarker(objects: Objects): Promise<Marker | undefined> {
+  const content = await objects.get(MARKER, { start: 0, length: MARKER_BYTES_MAX })
   if (content === undefined) return undefined
-  const { encryption, fingerprint, format, version } = parsedMarker(content)
+  const { earlier, encryption, fingerprint, format, id, version } = parsedMarker(content)
   if (format === FORMAT && typeof version === 'number' && version > VERSION) {
     const why = `it has version ${version} of the format, and this peer reads version ${VERSION}`
     throw unusable(objects.place, why, 'upgrade godwit on this host')
   }
-  if (format === FORMAT && version === VERSION) {
-    if (encryption === 'none') return {}
-    if (encryption === 'aes-256-gcm' && typeof fingerprint === 'string') return { fingerprint }
+  if (format === FORMAT && (version === 1 || version === VERSION)) {
+    if (encryption === 'none') return typeof id === 'string' ? { id } : {}
+    if (encryption === 'aes-256-gcm' && typeof fingerprint === 'string')
+      return { fingerprint, ...(Array.isArray(earlier) && { earlier: earlier.map(String) }) }
   }
   throw damaged(objects.place, `${MARKER} is not valid`)
 }
@@ -145,21 +159,36 @@ function parsedMarker(content: Buffer): Record<string, unknown> {
 export async function createRepository(objects: Objects, key: string | undefined): Promise<void> {
   if ((await objects.list('points/')).some(({ name }) => RECORD.test(name)))
     throw damaged(objects.place, `it has backups, but no ${MARKER}`)
-  const encryption = key === undefined ? 'none' : 'aes-256-gcm'
-  const marker = { format: FORMAT, version: VERSION, encryption, fingerprint: sealerOf(key).fingerprint }
-  await objects.create(MARKER, Buffer.from(`${JSON.stringify(marker, undefined, 2)}\n`))
+  await objects.create(
+    MARKER,
+    markerBytes(key ? { fingerprint: fingerprintOfKey(key) } : { id: randomName() }),
+  )
+}
+
+export const replaceMarker = (objects: Objects, marker: Marker): Promise<void> =>
+  objects.put(MARKER, markerBytes(marker))
+
+function markerBytes(marker: Marker): Buffer {
+  const encryption = marker.fingerprint === undefined ? 'none' : 'aes-256-gcm'
+  const head = { format: FORMAT, version: marker.earlier === undefined ? 1 : VERSION, encryption }
+  return Buffer.from(`${JSON.stringify({ ...head, ...marker }, undefined, 2)}\n`)
 }
 
 /**
  * Opens a backup repository. `key` is `undefined` for an unencrypted repository. With a key, an unencrypted repository
  * is refused, because the marker file that states its encryption is not authenticated and may have been replaced.
+ * @param others Further keys, which are tried if the repository's key was replaced.
  */
-export async function openRepository(objects: Objects, key: string | undefined): Promise<Repository> {
+export async function openRepository(
+  objects: Objects,
+  key: string | undefined,
+  others: readonly string[] = [],
+): Promise<Repository> {
   const { place } = objects
   const marker = await readMarker(objects)
   if (marker === undefined) throw noRepository(place)
-  const sealer = sealerOf(key)
-  if (sealer.fingerprint === marker.fingerprint) return { objects, sealer }
+  const sealer = key === undefined ? PLAIN : encrypting(key, marker.earlier && others)
+  if ([marker.fingerprint, ...(marker.earlier ?? [])].includes(sealer.fingerprint)) return { objects, sealer }
   if (marker.fingerprint === undefined)
     throw unusable(place, 'its backups are not encrypted', 'add --plain to use it all the same')
   throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: key !== undefined })
@@ -167,8 +196,6 @@ export async function openRepository(objects: Objects, key: string | undefined):
 
 export const noRepository = (place: string): GodwitError =>
   unusable(place, `it has no backups${isFolder(place) ? '; is its disk mounted?' : ''}`)
-
-const sealerOf = (key: string | undefined): Sealer => (key === undefined ? PLAIN : encrypting(key))
 
 export const writeBackup = (repository: Repository, made: Backup): Promise<void> =>
   writeRecord(repository, nameOf(made), made)

@@ -48,13 +48,23 @@ export function keyIn(text: string): string | undefined {
   return key && printKey(key)
 }
 
-export function encrypting(key: string): Sealer {
+function derive(key: string, use: string, length: number): Buffer {
   const bytes = Buffer.from(key.slice(PREFIX.length).replaceAll('-', ''), 'hex').subarray(0, KEY_BYTES)
-  const derive = (use: string, length: number): Buffer =>
-    Buffer.from(hkdfSync('sha256', bytes, '', `godwit backup 1 ${use}`, length))
-  const secret = derive('encryption', KEY_BYTES)
+  return Buffer.from(hkdfSync('sha256', bytes, '', `godwit backup 1 ${use}`, length))
+}
+
+export const fingerprintOfKey = (key: string): string => derive(key, 'fingerprint', 8).toString('hex')
+
+/** Returns the key for the first of the fingerprints that has one among `keys`. */
+export const keyWith = (keys: readonly string[], fingerprints: readonly string[]): string | undefined =>
+  fingerprints.flatMap((wanted) => keys.filter((key) => fingerprintOfKey(key) === wanted))[0]
+
+/** Returns a sealer that seals with `key`, and also opens what one of the `earlier` keys has sealed. */
+export function encrypting(key: string, earlier: readonly string[] = []): Sealer {
+  const secret = derive(key, 'encryption', KEY_BYTES)
+  const others = earlier.flatMap((each) => (each === key ? [] : encrypting(each)))
   return {
-    fingerprint: derive('fingerprint', 8).toString('hex'),
+    fingerprint: fingerprintOfKey(key),
     addedBytes: NONCE_BYTES + TAG_BYTES,
     seal(label, content) {
       const nonce = randomBytes(NONCE_BYTES)
@@ -70,7 +80,10 @@ export function encrypting(key: string): Sealer {
         cipher.final()
         return content
       } catch {
-        return undefined
+        return others.reduce<Buffer | undefined>(
+          (found, other) => found ?? other.open(label, sealed),
+          undefined,
+        )
       }
     },
   }

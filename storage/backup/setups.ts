@@ -34,8 +34,8 @@ export const versionsIn = (names: readonly string[]): SetupVersion[] =>
     })
     .toSorted((a, b) => a.number - b.number || a.atMs - b.atMs)
 
-/** @param owner The fingerprint of the owner's key. */
-export const sealedKeyName = (owner: string): string => `keys/${owner}`
+/** The parameters are the fingerprints of the owner's key and of the repository's. */
+export const sealedKeyName = (owner: string, key: string): string => `keys/${key}-${owner}`
 
 /** The most bytes that are read of a sealed key, which takes about 300. */
 export const SEALED_KEY_BYTES_MAX = 4_096

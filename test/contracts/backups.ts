@@ -11,6 +11,7 @@ import type {
   Stores,
   Verified,
 } from '../../storage/backup/backups.ts'
+import { newKey } from '../../storage/backup/sealing.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
 import { pointOf, TASK, wordsOf } from '../storage/backup/support.ts'
 
@@ -43,7 +44,7 @@ export function contract(name: string, setUp: (t: ExecutionContext) => Promise<S
     const owner = '0123456789abcdef'
     const { key } = await toPromise<Opened>((done) => a.open(place, WRITE, done))
     t.is(await toPromise((done) => a.keyToSeal(place, owner, done)), key)
-    await toPromise((done) => a.writeSealedKey(place, owner, 'sealed', done))
+    await toPromise((done) => a.writeSealedKey(place, owner, key as string, 'sealed', done))
     t.is(await toPromise((done) => a.keyToSeal(place, owner, done)), undefined)
     // The later version has the earlier time, as after a reset of the writer's clock.
     const versions = [9, 10].map((number) => ({
@@ -89,6 +90,40 @@ export function contract(name: string, setUp: (t: ExecutionContext) => Promise<S
     const drill = { point: backup.point.id, atMs: 2, why: '' }
     await toPromise((done) => b.backups.noteDrill(place, backup.point.vm, drill, done))
     t.deepEqual(await toPromise((done) => a.backups.lastDrill(place, backup.point.vm, done)), drill)
+  })
+
+  test(`${name}: a new key opens all backups, and the key that it has replaced writes none`, async (t) => {
+    const {
+      hosts: [a, b],
+      place,
+    } = await setUp(t)
+    const open = (host: BackupHost, terms: Opening) =>
+      toPromise<Opened>((done) => host.backups.open(place, terms, done))
+    const renew = (stolen: string[], owner: string, key = newKey()) =>
+      toPromise((done) =>
+        a.backups.renewKey(place, { key, stolen, site: 'abcd1234', owner, sealed: key }, done),
+      )
+    const { key: first } = await open(a, WRITE)
+    const old = await save(a, place, ['shared', 'old'], 1)
+    t.deepEqual(
+      [await renew(['x'], 'anna'), await renew(['x'], 'anna'), await renew(['y'], 'anna')],
+      [true, false, true],
+    )
+    const key = newKey()
+    t.true(await renew(['x', 'y'], 'bert', key))
+    t.is(await toPromise((done) => b.backups.sealedKey(place, 'bert', undefined, done)), key)
+    const later = await save(a, place, ['shared', '', 'new'], 2)
+
+    t.like(await open(b, { ...READ, key: first }), { key: first, isReplaced: true })
+    await toPromise((done) => b.backups.load(place, old, TASK, done))
+    t.deepEqual(await wordsOf(b, old.point), ['shared', 'old'])
+    await t.throwsAsync(save(b, place, ['forged'], 3), { message: /with another key/ })
+
+    t.deepEqual(await open(b, { ...WRITE, key }), { key, isFresh: false })
+    await toPromise((done) => b.backups.sweep(place, TASK, done))
+    t.like(await toPromise((done) => b.backups.verify(place, [old, later], TASK, done)), { faults: [] })
+    await toPromise((done) => b.backups.load(place, later, TASK, done))
+    t.deepEqual(await wordsOf(b, later.point), ['shared', '', 'new'])
   })
 
   test(`${name}: a sweep frees only what no record needs, and lost data is found`, async (t) => {

@@ -7,6 +7,7 @@ import { digestOf } from '../../../protocols/signatures.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { homeOf } from '../../state/mesh.ts'
 import { isLimited } from '../../state/access/site-rights.ts'
+import { writesFor } from '../../toolkit/backup-writers.ts'
 import { isWriterOf } from '../../toolkit/closed-guests.ts'
 import { invitationOf, isInvited } from '../../toolkit/invitations.ts'
 import { isOffered, isRelated, mayFetch, mayReadVm } from '../../toolkit/relations.ts'
@@ -56,9 +57,9 @@ export const formerHost: Relation<Params<'point.follow'>> = (
 
 export const writer: Relation<{ name: string }> = (context, { name }, from) => isWriterOf(context, name, from)
 
-/** Whether a rule of this site, or of one of its VMs, names the peer as the writer of backups. */
+/** Whether a rule of this site, or of one of its VMs, has the peer write its backups. */
 export const setupWriter: Relation = (context, _, from) =>
-  backupRulesOf(context.agreement.site.state).some(({ via }) => meansPeer(context, via, from))
+  backupRulesOf(context.agreement.site.state).some((rule) => writesFor(context, rule, from))
 
 /**
  * Decides whether a peer may read a recovery point. The rule is stricter for this site's own VMs, whose points are

@@ -325,6 +325,7 @@ export const RULES: readonly Rule[] = [
     ['move.check', 'move.check-host', 'move.cost', 'secrets.check', 'image.vouch', 'failover.check'],
     [],
   ),
+  trying(['backup.stands-in'], []),
   toSpare(['secrets.hand-over'], []),
   reading(['job.page', 'job.recorded', 'history.read', 'load.read', 'round-trips.read'], [mesh.thisSite]),
   reading(['capacity.read', 'device.here', 'project.here', 'volume.page', 'usage.read'], [mesh.thisSite]),

@@ -342,6 +342,19 @@ export const EVENTS = {
     'place',
     ({ place, why }) => `the backups to ${place} could not be reported to their monitor: ${why}`,
   ),
+  'backup-taken-over': row<{ place: string; writer: string; standIn: string }>(
+    'warn',
+    'backup',
+    'place',
+    ({ place, standIn, writer }) => `${standIn} writes the backups to ${place}, because ${writer} is lost`,
+  ),
+  'backup-key-replaced': row<{ place: string }>(
+    'info',
+    'backup',
+    'place',
+    ({ place }) =>
+      `the backups to ${place} have a new key, because a host was stolen; the owner's key opens old and new`,
+  ),
   'drill-passed': row<Vm & { place: string; point: string }>(
     'info',
     'drill',

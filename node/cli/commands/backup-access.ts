@@ -1,9 +1,11 @@
 /** Names and opens the backup repository of a command. */
 import { resolve } from 'node:path'
 import { looksRemote, remotePathRefusal } from '../../base/remote-paths.ts'
+import { listed } from '../../base/text.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { ArgumentRow, OptionRow } from '../command.ts'
 import { envelopeOf, usage } from '../failures.ts'
+import { confirmed } from '../input/confirmation.ts'
 import { readText } from '../input/text-input.ts'
 import type { Session } from '../session.ts'
 
@@ -22,10 +24,15 @@ export const ACCESS: readonly OptionRow[] = [
   { flags: '--endpoint <url>', summary: 'server of the bucket, unless it is at AWS (AWS_ENDPOINT_URL)' },
 ]
 
-export const NEW: OptionRow = {
-  flags: '--new',
-  summary: 'start new backups where earlier ones are gone, or no disk is mounted',
-}
+/** The further options of the commands that write backups. */
+export const WRITING: readonly OptionRow[] = [
+  { flags: '--new', summary: 'start new backups where earlier ones are gone, or no disk is mounted' },
+  {
+    flags: '--share-login',
+    summary: "give the bucket's credentials to the other hosts of this site, so that they can take over",
+  },
+  { flags: '--no-share-login', summary: 'give them to no further host' },
+]
 
 /** Returns the absolute path or the URL of a backup repository, and refuses the name of a folder on another machine. */
 export function placeOf(session: Session, typed: string): string {
@@ -53,6 +60,8 @@ export async function openRepository(
   if (file !== undefined && owner === undefined && session.has('plain')) usage('--plain takes no key')
   if (!isBucket && session.text('endpoint') !== undefined)
     usage('--endpoint is for a repository such as s3://bucket/path')
+  const sharesLogin = session.values['shareLogin'] as boolean | undefined
+  if (!isBucket && sharesLogin) usage('--share-login is for a repository such as s3://bucket/path')
   if (isBucket && variable('AWS_SESSION_TOKEN') !== undefined)
     usage(
       'AWS_SESSION_TOKEN is set, and a peer cannot renew temporary credentials: use an access key without one',
@@ -69,23 +78,67 @@ export async function openRepository(
     key: owner === undefined ? file && readText(io, file) : await keyForOwner(session, access, owner),
     plain: session.has('plain'),
     isNew: session.has('new'),
+    sharesLogin,
     writes,
   }
   const ifSlow = `${path} has not answered yet`
   const open = async () => (await session.ask('backup.open', opening, session.timeoutMs, ifSlow)).value
   const opened = await open()
+  if (opened.isReplaced)
+    session.warn([
+      `the key of ${path} was replaced, and this peer's key opens only earlier backups: give the owner's key to --key-file`,
+    ])
   const needsOwner = writes && opened.key !== '' && opened.isSealed !== true
-  const { isSealed } = needsOwner && (await nameFirstOwner(session)) ? await open() : opened
+  const { isSealed, key } = needsOwner && (await nameFirstOwner(session)) ? await open() : opened
   // A person gets only one key to keep. A script may read the repository's key from this output.
   if (opened.isFresh && isSealed && io.stderrTty)
     session.note(`The backups in ${path} are encrypted, and the owner's key opens them.`)
   else if (opened.isFresh) {
     io.keepPrivate?.('err')
     io.err(
-      `The backups in ${path} are encrypted with this key:\n\n  ${opened.key}\n\nKeep it outside the mesh and apart from the backups. Without it they cannot be restored.\n`,
+      `The backups in ${path} are encrypted with this key:\n\n  ${key}\n\nKeep it outside the mesh and apart from the backups. Without it they cannot be restored.\n`,
     )
   }
   return opened
+}
+
+/**
+ * Opens a repository for backups of VMs, and asks first if their secrets would be stored unencrypted. Returns undefined if
+ * the operator declines. The answer holds for later VMs too, and the writer refuses those without it.
+ * @param vms Returns the names or ids of the VMs.
+ */
+export async function openForBackups(
+  session: Session,
+  path: string,
+  vms: () => Promise<readonly string[]>,
+): Promise<Answer<'backup.open'> | undefined> {
+  const isPlain = session.has('plain')
+  // The question comes before a plain repository is created, so that a refusal leaves none behind.
+  const known = isPlain
+    ? await session.get('backup.open', { path }).catch(() => undefined)
+    : await openRepository(session, path, true)
+  const exposed = (known ? known.refusesSecrets : isPlain) ? await withSecrets(session, await vms()) : []
+  const what = `the secrets of ${listed(exposed)} to ${path} without encryption`
+  const question = `Write ${what}? Whoever reads the backups then has them, and those of later VMs.`
+  if (exposed.length > 0 && !(await confirmed(session, `this command writes ${what}, so it`, question)))
+    return undefined
+  const opened = known && !isPlain ? known : await openRepository(session, path, true)
+  if (opened.refusesSecrets && (exposed.length > 0 || (isPlain && session.has('yes'))))
+    await session.get('backup.open', { path, writes: true, allowsSecrets: true })
+  return opened
+}
+
+/** Returns the names of the VMs that have secrets. A VM whose user data this peer may not read is left to the writer's check. */
+async function withSecrets(session: Session, vms: readonly string[]): Promise<string[]> {
+  const { hasSecrets } = await import('../../vm/user-data/has-secrets.ts')
+  const names: string[] = []
+  for (const name of vms) {
+    const shown = await session.get('vm.show', { name }).catch(() => undefined)
+    const stored =
+      shown?.spec.cloudInit && (await session.get('vm.user-data', { name }).catch(() => undefined))
+    if (stored && hasSecrets(shown.spec, stored.userData)) names.push(shown.vm.name)
+  }
+  return names
 }
 
 /** Returns the private key if --key-file has an owner's key, and not a repository's. */

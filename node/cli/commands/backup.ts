@@ -8,7 +8,16 @@ import { restoreAll } from '../restore-all.ts'
 import type { Session } from '../session.ts'
 import { showOrWatch } from '../output/watch.ts'
 import { VMS } from './arguments.ts'
-import { ACCESS, NEW, openRepository, PLACE, placeOf, SAVED_VM, WHERE } from './backup-access.ts'
+import {
+  ACCESS,
+  openForBackups,
+  openRepository,
+  PLACE,
+  placeOf,
+  SAVED_VM,
+  WHERE,
+  WRITING,
+} from './backup-access.ts'
 import { BACKUP_FILES } from './vms/vm-files.ts'
 import { DETACH, runJob } from './job.ts'
 import { checkKeep, refuseMisreadKeep } from './keep-flag.ts'
@@ -59,7 +68,7 @@ export const BACKUP_COMMANDS: readonly Command[] = [
       },
       { flags: '--off', summary: 'end the regular backups to this repository; those that exist stay' },
       ...ACCESS,
-      NEW,
+      ...WRITING,
       DETACH,
     ],
     destroys: { what: 'with --off or a shorter --keep, the regular backups that the VM has' },
@@ -260,7 +269,7 @@ async function backUp(session: Session): Promise<number> {
     return setRule(session, path, every ? { every, at, keep, drill, check } : undefined)
   // The VM is looked up first, so that a mistyped name does not leave a new repository behind.
   await (choice === undefined ? withDisks(session, name) : session.get('point.show', { name, ...choice }))
-  await openRepository(session, path, true)
+  if (!(await openForBackups(session, path, async () => [name]))) return 1
   return runJob(session, 'backup.create', { path, name, ...choice, ...unfrozen })
 }
 
@@ -287,7 +296,9 @@ async function setRule(
   if (changes) await session.get('vm.set', { name, changes, dryRun: true })
   const planned = terms ? { addBackup: { to, via: vm.hostId, ...terms } } : { removeBackup: to }
   if (!(await confirmedRule(session, name, shown, planned))) return 1
-  const addBackup = terms && { to, via: (await openRepository(session, to, true)).via, ...terms }
+  const opened = terms && (await openForBackups(session, to, async () => [vm.id]))
+  if (terms && !opened) return 1
+  const addBackup = terms && opened && { to, via: opened.via, ...terms }
   const { backups = [] } = await session.get('vm.protect', {
     name,
     ...(addBackup ? { addBackup } : { removeBackup: to }),

@@ -6,7 +6,8 @@ import type { Session } from '../session.ts'
 
 export const PING: OptionRow = {
   flags: '--ping <url>',
-  summary: 'call this URL after each complete run of the scheduled backups, or off; only this peer stores it',
+  summary:
+    'call this URL after each complete run of the scheduled backups, or off; only hosts that can write them store it',
 }
 
 /** Refuses a URL that cannot be called, before anything is changed. The error does not quote it, because it is a secret. */

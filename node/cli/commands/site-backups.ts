@@ -6,7 +6,7 @@ import { DEFAULT_BACKUP_EVERY, storedSpan } from '../../vm/protection/protection
 import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { ACCESS, NEW, placeOf, WHERE } from './backup-access.ts'
+import { ACCESS, placeOf, WHERE, WRITING } from './backup-access.ts'
 import { checkPing, PING } from './ping-flag.ts'
 
 export const SITE_BACKUP_OPTIONS: readonly OptionRow[] = [
@@ -22,7 +22,7 @@ export const SITE_BACKUP_OPTIONS: readonly OptionRow[] = [
   },
   PING,
   ...ACCESS,
-  NEW,
+  ...WRITING,
 ]
 
 /** The flags that mean nothing without a repository, by their keys. */
@@ -34,6 +34,7 @@ const OF_REPOSITORY = {
   plain: '--plain',
   endpoint: '--endpoint',
   new: '--new',
+  shareLogin: '--share-login',
 }
 
 /** Returns the change of the site's backups that the flags ask for. */

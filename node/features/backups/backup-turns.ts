@@ -36,7 +36,9 @@ type Ports = {
  * to `backup`.
  */
 type Whys = { readonly backup: string; readonly drill: string; readonly cause?: Cause | undefined }
-type Answer = Whys & {
+export type WriterAnswer = Whys & {
+  /** The name of the peer that has answered in place of the rule's writer. */
+  readonly standIn?: string | undefined
   readonly isPending?: boolean | undefined
   readonly newestMs?: number | undefined
   readonly drilledMs?: number | undefined
@@ -59,6 +61,7 @@ type Asking = {
   heardMs: number
   failure?: Failure | undefined
   isAnswered?: boolean
+  standIn?: string | undefined
   newestMs?: number | undefined
   drilledMs?: number | undefined
 }
@@ -155,7 +158,8 @@ export class BackupTurns {
     for (const kind of ['backup', 'drill'] as const) {
       const failing = own.find(({ whys }) => whys[kind] !== '')
       if (failing === undefined) continue
-      const { to, via } = failing.wanted.rule
+      const { to } = failing.wanted.rule
+      const via = failing.standIn ?? failing.wanted.rule.via
       const why = failing.whys[kind]
       const cause = kind === 'backup' ? failing.whys.cause : undefined
       return { backupFault: { kind, ...forGossip(because(cause ?? 'other', why)), to, via } }
@@ -175,6 +179,11 @@ export class BackupTurns {
     if (whys?.drill) return undefined
     if (!isAnswered || whys?.backup) return { atMs: newestMs ?? 0, drilledMs, isUnconfirmed: true }
     return newestMs === undefined ? undefined : { atMs: newestMs, drilledMs }
+  }
+
+  /** Returns the name of the peer that writes a rule's backups of a VM of this host. */
+  writerOf(vm: VmId, rule: BackupRule): string {
+    return this.#asking.get(askingKey({ vm, rule }))?.standIn ?? rule.via
   }
 
   /** Returns the free volumes and the images of this site whose backups fail. */
@@ -198,7 +207,7 @@ export class BackupTurns {
    * Takes all backup rules of this host's VMs, and returns the rules for which it is time to poll the peer that writes
    * the backups.
    */
-  toAsk(all: readonly Wanted[]): (Wanted & { readonly answered: Done<Answer> })[] {
+  toAsk(all: readonly Wanted[]): (Wanted & { readonly answered: Done<WriterAnswer> })[] {
     const nowMs = this.#clock.nowMs()
     const byKey = new Map(all.map((each) => [askingKey(each), each]))
     for (const key of this.#asking.keys()) if (!byKey.has(key)) this.#asking.delete(key)
@@ -218,7 +227,7 @@ export class BackupTurns {
     })
   }
 
-  #answered(asking: Asking, outcome: Outcome<Answer>): void {
+  #answered(asking: Asking, outcome: Outcome<WriterAnswer>): void {
     const { name, rule, vm } = asking.wanted
     const nowMs = this.#clock.nowMs()
     const everyMs = msOf(rule.every)
@@ -226,6 +235,7 @@ export class BackupTurns {
     const isSaved = outcome.ok && outcome.value.isSaved === true
     asking.nextMs = nowMs + (isSaved ? Math.min(SAVED_ASK_MS, everyMs) : askMsOf(rule))
     asking.failure = outcome.ok ? undefined : outcome.failure
+    asking.standIn = outcome.ok ? outcome.value.standIn : undefined
     if (outcome.ok && !outcome.value.isPending)
       Object.assign(asking, {
         isAnswered: true,
@@ -271,7 +281,7 @@ export class BackupTurns {
    * Handles the periodic backup request of a VM's host. Queues a backup run for the VM if its repository is due for a
    * check, and returns the failures of earlier runs.
    */
-  request(subject: Subject, site: string): Answer {
+  request(subject: Subject, site: string): WriterAnswer {
     const { rule, vm } = subject
     const { drill, every, to } = rule
     const nowMs = this.#clock.nowMs()

@@ -19,8 +19,11 @@ import { memory } from '../../toolkit/feature.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import { isSameMachine } from '../../vm/twins.ts'
+import { hasSecrets } from '../../vm/user-data/has-secrets.ts'
 import { findPoint } from '../points/catalog.ts'
+import { readBytes } from '../points/host/attachments.ts'
 import type { Order } from '../points/host/capturer.ts'
 import {
   capturePhase,
@@ -163,12 +166,27 @@ export function* write(
   const storedMs = Math.round(context.ports.clock.wallMs())
   const site = homeNameOf(context, terms.point.vm)
   job.phase('writing')
+  yield* checkSecrets(context, place, terms.point)
+  yield* repositoryAt(context, place).renewKey()
   const made = yield* repositoryAt(context, place).save(
     { ...terms, ...(site && { site }), storedMs },
     taskOf(job),
   )
   yield* saveSetup(context, place, made)
   return made
+}
+
+/** Refuses to write a VM with secrets without encryption, unless an operator has confirmed that for the repository. */
+function* checkSecrets(context: Context, place: string, point: Point): Routine {
+  if (point.userData === undefined) return
+  const repository = repositoryAt(context, place)
+  const { allowsSecrets, plain } = yield* repository.access()
+  if (!plain || allowsSecrets || (yield* repository.marker()).fingerprint !== undefined) return
+  const userData = Buffer.from((yield* readBytes(context.ports, point.userData)) ?? []).toString()
+  if (!hasSecrets(specOf(point), userData)) return
+  const why = `it is not encrypted, and ${point.name} has secrets`
+  const next = `use an encrypted repository, or confirm: godwit vm backup ${point.name} --to ${place} --plain --yes`
+  refuse({ code: 'BACKUP_PLACE', place, why, next })
 }
 
 /**

@@ -13,6 +13,7 @@ import { BACKUP_PING_SETTINGS, BACKUP_PINGS } from './pings.ts'
 import { BACKUP_RESTORE, resumeRestore } from './restore.ts'
 import { BACKUP_REVIVAL } from './revival.ts'
 import { BACKUP_REQUESTS, BACKUP_SCHEDULE, SCHEDULED_BACKUPS } from './schedule.ts'
+import { BACKUP_SHARES, BACKUP_SHARING } from './sharing.ts'
 import { BACKUP_UPKEEP } from './upkeep.ts'
 import { BACKUP_VERIFICATION } from './verify.ts'
 import { VOLUME_RECOVERY } from './volume-recovery.ts'
@@ -28,11 +29,12 @@ export const FEATURE = {
     ...BACKUP_RESTORE,
     ...BACKUP_REVIVAL,
     ...BACKUP_SCHEDULE,
+    ...BACKUP_SHARES,
     ...BACKUP_UPKEEP,
     ...BACKUP_VERIFICATION,
     ...FINDING_REPORTS,
     ...VOLUME_RECOVERY,
   },
-  loops: [BACKUP_PINGS, BACKUP_REQUESTS, SCHEDULED_BACKUPS, TELLING_FINDINGS],
+  loops: [BACKUP_PINGS, BACKUP_REQUESTS, BACKUP_SHARING, SCHEDULED_BACKUPS, TELLING_FINDINGS],
   interruptedJobs: { 'backup-restore': resumeRestore },
 } satisfies Feature<Context>

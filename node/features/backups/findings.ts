@@ -161,7 +161,7 @@ function undoubtedBackups(
   const grant = vms.grantOf(vm)
   return ((grant && points.ruleOf(grant).backups) ?? []).flatMap((rule): ConfirmedCopy[] => {
     const newest = findings.doubts(vm, rule.to) ? undefined : turns.newestOf(vm, rule)
-    const writers = peersNamed(agreement.mesh.state, rule.via, site)
+    const writers = peersNamed(agreement.mesh.state, turns.writerOf(vm, rule), site)
     const where = !rule.to.startsWith('/') && { isRemote: true }
     return newest ? writers.map((holder) => ({ kind: 'backup', holder, ...newest, ...where })) : []
   })

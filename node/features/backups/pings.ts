@@ -2,8 +2,8 @@
  * Calls a URL after each complete run of a backup rule, for a monitor that raises an alarm when the calls stop. A run is
  * complete when each VM that the rule covers has a new backup since the last call, and no backup fails or is overdue.
  *
- * Invariant: the URL is in no log, rule, answer or event. Only the writer has it, from an operator of the whole mesh. So
- * no other peer can forge a call, and no other site can aim the writer at an address.
+ * Invariant: the URL is in no log, rule, answer or event. It comes from an operator of the whole mesh, and goes only where
+ * the repository's key goes (sharing.ts). So no other site can forge a call, or aim the writer at an address.
  */
 import { hash } from 'node:crypto'
 import { codec } from '../../../protocols/codec.ts'
@@ -11,10 +11,11 @@ import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { BACKUP_PINGS_MAX, PING_URL_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
-import { type Of, record, text } from '../../../protocols/shape.ts'
+import { integer, type Of, optional, record, text } from '../../../protocols/shape.ts'
 import { key } from '../../../storage/keyspace.ts'
 import type { Op } from '../../../storage/store.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import type { Params } from '../../rpc/operations.ts'
 import { VM_ID } from '../../rpc/operations/row.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { askHere } from '../../toolkit/ask.ts'
@@ -22,10 +23,20 @@ import { memory } from '../../toolkit/feature.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
 import type { DueTurn } from './backup-turns.ts'
+import { offerAgain } from './offers.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** `of` is the id of the site or the VM whose rule it is. */
-const shape = record({ place: text(512), of: text(64), url: text(PING_URL_MAX) })
+/**
+ * `of` is the id of the site or the VM whose rule it is. Among the copies on several hosts the highest `version` wins. The
+ * record stays without a `url` when the calls end, so that no copy brings them back.
+ */
+const shape = record({
+  place: text(512),
+  of: text(64),
+  url: optional(text(PING_URL_MAX)),
+  version: integer(0, 2 ** 50),
+})
+type SharedPings = Params<'backup.share'>['pings']
 const stored = codec('backup ping', shape)
 
 type Ping = Of<typeof shape> & {
@@ -61,21 +72,42 @@ export const BACKUP_PING_SETTINGS = {
     const { id: of } = name === undefined ? findSite(context, site) : yield* requireVm(context, name)
     const pings = pingsAt(context)
     const at = keyOf(place, of)
-    if (url === null) {
-      yield* drop(context, [at])
-      return { server: '' }
-    }
+    if (url === null && !pings.has(at)) return { server: '' }
     if (!pings.has(at) && pings.size >= BACKUP_PINGS_MAX)
       refuse({ code: 'USAGE', why: `this peer calls ${BACKUP_PINGS_MAX} URLs already` })
-    yield* write(context, [{ kind: 'put', key: at, value: stored.encode({ place, of, url }) }])
-    pings.set(at, { ...fresh({ place, of, url }), isDue: true })
-    return { server: new URL(url).host }
+    const version = Math.max(Math.round(context.ports.clock.wallMs()), (pings.get(at)?.version ?? 0) + 1)
+    yield* put(context, { place, of, version, ...(url !== null && { url }) }, true)
+    offerAgain(context, place)
+    return { server: url === null ? '' : new URL(url).host }
   },
 } satisfies Handlers
 
+function* put(context: Context, ping: Of<typeof shape>, isDue: boolean): Routine {
+  const at = keyOf(ping.place, ping.of)
+  yield* write(context, [{ kind: 'put', key: at, value: stored.encode(ping) }])
+  pingsAt(context).set(at, { ...fresh(ping), isDue })
+}
+
+export const pingsTo = (context: Context, place: string): SharedPings =>
+  [...pingsAt(context).values()].flatMap(({ of, url, version, ...ping }) =>
+    ping.place === place ? { of, url, version } : [],
+  )
+
+/** Stores the URLs that another writer of the repository has, unless this peer has later ones. */
+export function* takePings(context: Context, place: string, shared: SharedPings): Routine {
+  const pings = pingsAt(context)
+  for (const { of, url, version } of shared) {
+    const own = pings.get(keyOf(place, of))
+    if (own === undefined ? pings.size < BACKUP_PINGS_MAX : own.version < version)
+      yield* put(context, { place, of, version, ...(url && { url }) }, false)
+  }
+}
+
 /** Lists the calls of this peer for operators. The path of a URL is its secret, so only its server is named. */
 export const listPings = (context: Context) =>
-  [...pingsAt(context).values()].map(({ of, place, url }) => ({ place, of, server: new URL(url).host }))
+  [...pingsAt(context).values()].flatMap(({ of, place, url }) =>
+    url ? { place, of, server: new URL(url).host } : [],
+  )
 
 export const dropPings = (context: Context, place: string): Routine =>
   drop(
@@ -106,7 +138,7 @@ export function turnEnded(context: Context, { rule, site, vm }: DueTurn): void {
 export const BACKUP_PINGS: Loop<Context> = {
   name: 'backup-pings',
   on: 'every-peer',
-  due: (context) => [...pingsAt(context)].flatMap(([at, { isDue }]) => (isDue ? at : [])),
+  due: (context) => [...pingsAt(context)].flatMap(([at, { isDue, url }]) => (isDue && url ? at : [])),
   delayMs: GATHER_MS,
   retryMs: RETRY_MS,
   isFailing: (context) =>
@@ -138,7 +170,7 @@ function* callIfComplete(context: Context, ping: Ping): Routine {
   const isNew = (id: VmId): boolean => times.get(id) !== ping.reported.get(id)
   // A volume that has not changed gets no further backup.
   if ([...times.values()].includes(undefined) || !vms.every(isNew) || !times.keys().some(isNew)) return
-  yield* waitFor((done) => ports.callUrl(ping.url, done))
+  yield* waitFor((done) => ports.callUrl(ping.url as string, done))
   ping.reported = times
 }
 

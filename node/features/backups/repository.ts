@@ -1,9 +1,11 @@
 /** Wraps the backup port (storage/backup/backups.ts) as routines for one repository. */
 import { type Done, refuse } from '../../../protocols/outcome.ts'
 import type {
+  Access,
   Backup,
   Listing,
   Login,
+  Marker,
   Named,
   Opened,
   Opening,
@@ -14,9 +16,12 @@ import type {
   Verified,
 } from '../../../storage/backup/backups.ts'
 import type { Drill } from '../../../storage/backup/repository.ts'
+import { printKey } from '../../../storage/backup/sealing.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
+import { isLimited } from '../../state/access/site-rights.ts'
 import { transferOutside } from '../../toolkit/outside-transfers.ts'
 import { fingerprintOf, sealForOwner } from '../../vm/user-data/owner-key.ts'
+import { offerAgain } from './offers.ts'
 import type { Context } from './context.ts'
 
 /**
@@ -42,6 +47,8 @@ export function repositoryAt(context: Context, place: string) {
 
   return {
     open: (opening: Opening) => waitFor<Opened>((done) => port.open(place, opening, done)),
+    access: () => waitFor<Access>((done) => port.access(place, done)),
+    marker: (login?: Login) => waitFor<Marker>((done) => port.marker(place, login, done)),
     disconnect: () => waitFor((done) => port.disconnect(place, done)),
     list: (vm?: string) => waitFor<Listing>((done) => port.list(place, vm, done)),
     save: (order: Order, task: Task) => metered<Backup>(task, (...rest) => port.save(place, order, ...rest)),
@@ -66,8 +73,31 @@ export function repositoryAt(context: Context, place: string) {
       const key = yield* waitFor<string | undefined>((done) => port.keyToSeal(place, id, done))
       if (key === undefined) return true
       const sealed = sealForOwner({ key }, owner.key, () => context.ports.secrets.make())
-      yield* waitFor((done) => port.writeSealedKey(place, id, sealed, done))
+      yield* waitFor((done) => port.writeSealedKey(place, id, key, sealed, done))
       return true
+    },
+    /**
+     * Replaces the repository's key if a stolen host may have it, and returns the new key. A site without an owner's key
+     * keeps the old one, because the new key would exist only on its hosts.
+     */
+    *renewKey(): Routine<string | undefined> {
+      const { agreement, config, ports } = context
+      const { owner } = agreement.site.state
+      const stolen = stolenHolders(context)
+      if (owner === undefined || stolen.length === 0) return undefined
+      const key = printKey(Buffer.from(ports.secrets.make()))
+      const sealed = sealForOwner({ key }, owner.key, () => ports.secrets.make())
+      const renewal = { key, stolen, site: config.identity.site, owner: fingerprintOf(owner.key), sealed }
+      if (!(yield* waitFor<boolean>((done) => port.renewKey(place, renewal, done)))) return undefined
+      ports.events.record('backup-key-replaced', { place })
+      offerAgain(context, place)
+      return key
     },
   }
 }
+
+/** Returns the stolen hosts that may have a key of this peer. Other trusted sites count, because they may share a repository. */
+const stolenHolders = ({ agreement: { mesh }, config }: Context): string[] =>
+  Object.values(mesh.state.removed ?? {}).flatMap(({ id, isStolen, site }) =>
+    isStolen && (site === config.identity.site || !isLimited(mesh.state, site)) ? id : [],
+  )

@@ -1,7 +1,7 @@
 /**
  * Runs scheduled backups and drills (`protect.backups`). The VM's host knows the rule, and the peer that the rule names
  * (the writer) has the repository and its secrets. So the host regularly asks the writer to do whatever is due, and a
- * VM's backups continue wherever it moves.
+ * VM's backups continue wherever it moves. While the writer is lost, the host asks its stand-in.
  *
  * The times of the last backup and the last drill are read from the repository, so neither a restart nor a move shifts
  * the schedule.
@@ -20,7 +20,9 @@ import { positionAfter } from '../../../storage/backup/order.ts'
 import { attempt, attemptIsolated, ownRunner, type Routine, spawn, waitFor } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { homeOf } from '../../state/mesh.ts'
+import { fullName } from '../../state/peer-names.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
+import { findStandIn } from '../../toolkit/backup-writers.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { findPeer, homeNameOf } from '../../toolkit/lookup.ts'
 import type { Loop } from '../../toolkit/loops.ts'
@@ -31,11 +33,12 @@ import type { BackupRule } from '../../vm/spec/spec-protection.ts'
 import { reportingTo } from '../points/point-jobs.ts'
 import { lastScheduled, nextMs, overdue, scheduleAfter } from './backup-expiry.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
-import { type DueTurn, msOf, type Subject } from './backup-turns.ts'
+import { type DueTurn, msOf, type Subject, type WriterAnswer } from './backup-turns.ts'
 import { capture, describeBackup, fetchVolume, predecessors, write } from './create.ts'
 import { drill } from './drill.ts'
 import { speakAgainst } from './findings.ts'
 import { isSaved, labelOf, type Savable, savableVolumes, savedFields, volumeIdOf } from './free-volumes.ts'
+import { offer } from './offers.ts'
 import { turnEnded } from './pings.ts'
 import { inSlot } from './repository-slots.ts'
 import { repositoryAt } from './repository.ts'
@@ -91,11 +94,12 @@ function savablesHere({ agreement: { mesh, site }, config, ports }: Context): Sa
   return [...savableVolumes(site.state), ...savableImages(site.state, config.identity.peer, has)]
 }
 
-function* askWriter(context: Context, { rule, vm, volume }: Subject): Routine<Answer<'backup.tend-volume'>> {
+function* askWriter(context: Context, { rule, vm, volume }: Subject): Routine<WriterAnswer> {
   // A peer whose log lags would have an earlier content stored as the volume's newest backup.
   if (volume !== undefined && !(yield* isCurrent(context, volume)))
     return { backup: '', drill: '', isPending: true }
-  const { id } = must(findPeer(context, rule.via))
+  const standIn = yield* findStandIn(context, rule)
+  const id = standIn ?? must(findPeer(context, rule.via)).id
   const writer = context.agreement.mesh.state.peers[id]
   // If the host that writes the backups sleeps to save power, the VM's host wakes it, because the sleeping host's own
   // site may not know the backup rule.
@@ -104,12 +108,10 @@ function* askWriter(context: Context, { rule, vm, volume }: Subject): Routine<An
     yield* spawn(askHere(context, 'peer.wake', { name: id, why, dryRun: false }))
   }
   const order = { name: vm, rule, ...(context.agreement.site.state.restore && { keepsAll: true }) }
-  if (volume === undefined) return yield* ask(context, id, 'backup.tend', order)
-  return yield* ask(context, id, 'backup.tend-volume', {
-    ...order,
-    volume,
-    ...(volume.isImage && { isImage: true }),
-  })
+  const answer = yield* volume === undefined
+    ? ask(context, id, 'backup.tend', order)
+    : ask(context, id, 'backup.tend-volume', { ...order, volume, ...(volume.isImage && { isImage: true }) })
+  return { ...answer, standIn: standIn && fullName(context.agreement.mesh.state, standIn) }
 }
 
 function* isCurrent(context: Context, volume: Savable): Routine<boolean> {
@@ -182,6 +184,7 @@ function* tend(context: Context, subject: DueTurn): Routine<number | 'first'> {
   const repository = repositoryAt(context, rule.to)
   const { backups } = yield* inSlot(context, rule.to, 'read', repository.list(vm))
   turn.newestMs = backups.at(-1)?.point.atMs
+  offer(context, rule.to)
   const last = lastScheduled(backups)
   turn.scheduled = last && { storedMs: last.storedMs, overdueMs: overdueMs(context, last.storedMs, rule) }
   turn.isSaved = volume !== undefined && isSaved(volume, backups.at(-1))

@@ -15,9 +15,11 @@ import { specOf } from '../../vm/spec/stored-spec.ts'
 import { unkept } from './backup-expiry.ts'
 import { taskOf } from './backup-jobs.ts'
 import { nameOfBackup } from './free-volumes.ts'
+import { offerAgain } from './offers.ts'
 import { dropPings, listPings } from './pings.ts'
 import { repositoryAt } from './repository.ts'
 import { chooseBackup, matching, ofOneVm, siteOfBackup } from './selection.ts'
+import { stopSharing } from './sharing.ts'
 import type { Context, Handlers } from './context.ts'
 import { many } from '../../../protocols/wording/plural.ts'
 import { whyNotExact, whyNotWholePoint } from '../../rpc/exact-names.ts'
@@ -30,14 +32,25 @@ const KEPT_VERSIONS =
 export const BACKUP_UPKEEP = {
   *'backup.open'(context, { params: { path, ...opening } }) {
     const { peerName, siteName } = context.config.identity
-    const opened = yield* attempt(repositoryAt(context, path).open(opening))
-    if (opening.writes || !opened.ok) context.backupTurns.retry(path)
-    const { isFresh, key = '' } = must(opened)
+    const repository = repositoryAt(context, path)
+    const opened = yield* attempt(repository.open(opening))
+    if (opening.writes || opening.key !== undefined || !opened.ok) context.backupTurns.retry(path)
+    const { key = '', ...state } = must(opened)
+    const refusesSecrets = key === '' && !(yield* repository.access()).allowsSecrets
+    const answer = {
+      key,
+      ...state,
+      via: `${siteName}/${peerName}`,
+      ...(refusesSecrets && { refusesSecrets }),
+    }
+    if (!opening.writes) return answer
+    offerAgain(context, path)
+    if (key === '') return answer
     // A repository that can only be read still opens. Its next backup then fails, and says why.
-    const sealing =
-      opening.writes && key !== '' ? yield* attempt(repositoryAt(context, path).sealKeyForOwner()) : undefined
-    const isSealed = sealing?.ok === true && sealing.value
-    return { key, isFresh, via: `${siteName}/${peerName}`, ...(isSealed && { isSealed }) }
+    const renewed = yield* attempt(repository.renewKey())
+    const sealing = yield* attempt(repository.sealKeyForOwner())
+    const isSealed = sealing.ok && sealing.value
+    return { ...answer, key: (renewed.ok && renewed.value) || key, ...(isSealed && { isSealed }) }
   },
 
   *'backup.sealed-key'(context, { params: { login, owner, path } }) {
@@ -59,6 +72,7 @@ export const BACKUP_UPKEEP = {
     yield* repositoryAt(context, path).disconnect()
     context.findings.dropPlace(path)
     yield* dropPings(context, path)
+    yield* stopSharing(context, path)
     return { place: path }
   },
 

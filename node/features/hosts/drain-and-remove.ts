@@ -114,7 +114,7 @@ export const DRAIN_AND_REMOVE = {
     // A leaderless site is always listed, because a host that joined after the site lost its leader does not know the
     // site's voters.
     const unled = listed.site === 'leaderless' && hasNeighbours(context, peer) ? [`site/${peer.site}`] : []
-    const stolen = stolenMs !== undefined && { stolen: showTheft(context, peer.id, stolenMs) }
+    const stolen = stolenMs !== undefined && { stolen: yield* showTheft(context, peer.id, stolenMs) }
     if (!dryRun) yield* endAdmission(context, peer, ending)
     return { ...view, leaderless: [...new Set([...sole, ...unled])], ...stolen }
   },
@@ -145,7 +145,7 @@ function* declareStolen(
     orphans: [],
     leaderless: [],
     removedAt: new Date(host.removal?.atMs ?? 0).toISOString(),
-    stolen: showTheft(context, host.id, stolenMs),
+    stolen: yield* showTheft(context, host.id, stolenMs),
   }
   yield* changeMesh(context, removalOf(context, host, { orphans: 0, idle: false, stolenMs }), dryRun)
   return view

@@ -5,10 +5,12 @@
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { fingerprintOf } from '../../../protocols/signatures.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
 import type { RemovalView } from '../../rpc/views.ts'
 import { fleetsOf } from '../../state/fleets/mesh-fleets.ts'
 import type { MeshState } from '../../state/mesh.ts'
+import type { SiteState } from '../../state/site.ts'
 import { networksOf } from '../../state/networks.ts'
 import { hasRole, isLimited } from '../../state/access/site-rights.ts'
 import { isKeyOf, withAdmitted } from '../../state/access/sponsors.ts'
@@ -20,7 +22,7 @@ import {
   isHostLost,
   uniqueNameOf,
 } from '../../toolkit/lookup.ts'
-import { siteRule } from '../../vm/protection/site-rule.ts'
+import { backupRulesOf, siteRule } from '../../vm/protection/site-rule.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { showVms } from '../vms/list.ts'
 import type { Context } from './context.ts'
@@ -60,11 +62,13 @@ export function findStolen(context: Context, typed: string): { host: FoundHost; 
   })
 }
 
-export function showTheft(
+export function* showTheft(
   context: Context,
   peer: PeerId,
   sinceMs: number,
-): NonNullable<RemovalView['stolen']> {
+): Routine<NonNullable<RemovalView['stolen']>> {
+  const { backups } = context.ports
+  const opened = backups && (yield* attempt(waitFor<string[]>((done) => backups.places(done))))
   const { level, state } = context.agreement.mesh
   const ended = [...withAdmitted(state, peer, sinceMs, level)].filter(
     (id) => id !== context.config.identity.peer,
@@ -75,13 +79,14 @@ export function showTheft(
     peers: hosts.filter((id) => id !== peer && id in state.peers).map((id) => uniqueNameOf(context, id)),
     operators: ended.flatMap((id) => state.operators?.[id]?.name ?? []),
     ...(key && isKeyOf(state, new Set(ended), sinceMs) && { recoveryKey: fingerprintOf(key) }),
-    exposed: [...new Set(hosts.flatMap((host) => exposedBy(context, host)))],
+    exposed: [...new Set(hosts.flatMap((host) => exposedBy(context, host, opened?.ok ? opened.value : [])))],
   }
 }
 
 const recordOf = ({ peers, removed }: MeshState, host: PeerId) => peers[host] ?? removed?.[host]
 
-function exposedBy(context: Context, host: PeerId): string[] {
+/** @param opened The repositories that this peer has opened. */
+function exposedBy(context: Context, host: PeerId, opened: readonly string[]): string[] {
   const { state } = context.agreement.mesh
   const own = recordOf(state, host)?.site ?? ''
   const name = state.sites[own]?.name ?? own
@@ -111,7 +116,7 @@ function exposedBy(context: Context, host: PeerId): string[] {
     ...(storedLogOf(context, name)
       ? []
       : [`no copy of the log of ${name} is here, so its rules for backups are not listed`]),
-    ...some('the keys and credentials of the backups in', placesOf(context, host)),
+    ...keysOfBackups(storedLogOf(context, name)?.owner, placesOf(context, host, opened)),
     ...some(
       'the images and files of the fleets',
       fleetsOf(state).map((fleet) => fleet.name),
@@ -145,17 +150,32 @@ const replicatedTo = (context: Context, holder: string): string[] =>
     )
     .map(({ site, vm }) => `${site.name}/${vm}`)
 
-/** Returns the backup repositories to which the host writes. */
-function placesOf(context: Context, host: PeerId): string[] {
-  const { site: own } = recordOf(context.agreement.mesh.state, host) ?? {}
-  const meansHost = (via: string): boolean => {
+/** Returns the repositories that the host has written to, or whose keys the other hosts of its trusted site may have given it. */
+function placesOf(context: Context, host: PeerId, opened: readonly string[]): string[] {
+  const { state } = context.agreement.mesh
+  const { site: own = '' } = recordOf(state, host) ?? {}
+  const isShared = !isLimited(state, own)
+  const hasKey = (via: string): boolean => {
     const hosts = findHosts(context, via)
-    return hosts.ok && hosts.value.some(({ id }) => id === host)
+    return hosts.ok && hosts.value.some(({ id, siteId }) => id === host || (isShared && siteId === own))
   }
-  const places = rulesIn(context).flatMap(({ rule: { backups = [] }, site }) =>
-    backups.filter(({ via }) => (via ? meansHost(via) : site.id === own)).map(({ to }) => to),
+  const rules = Object.values(state.sites).flatMap(({ name }) =>
+    backupRulesOf(storedLogOf(context, name) ?? { vms: {} }),
   )
-  return [...new Set(places)]
+  const ofSite = isShared && own === context.config.identity.site ? opened : []
+  return [...new Set([...rules.flatMap(({ to, via }) => (hasKey(via) ? to : [])), ...ofSite])]
+}
+
+function keysOfBackups(owner: SiteState['owner'], places: readonly string[]): string[] {
+  const outlook = owner
+    ? "later backups get a new key, which the owner's key opens"
+    : "later backups get a new key only at a site with an owner's key: godwit owner-key create"
+  return [
+    ...(places.length > 0
+      ? [`the keys and credentials of the backups in ${places.join(', ')}; ${outlook}`]
+      : []),
+    ...(owner?.file ? [`the owner's key, if ${owner.file} was on that host: godwit owner-key create`] : []),
+  ]
 }
 
 const entriesOf = (mesh: MeshState, host: PeerId): string[] =>

@@ -12,6 +12,7 @@ import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
+import { findStandIn, lostWriter } from '../../toolkit/backup-writers.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { canAsk, findPeer } from '../../toolkit/lookup.ts'
 import type { Loop } from '../../toolkit/loops.ts'
@@ -36,11 +37,13 @@ export const SETUP_OFFERS: Loop<Context> = {
   delayMs: LOOK_MS,
   *run(context, target) {
     const { agreement, config } = context
+    const [via, path, named] = JSON.parse(target) as [string, string, PeerId?]
+    const writer = (yield* findStandIn(context, { to: path, via })) ?? named
+    if (writer === undefined) return
     const withSite = agreement.site.role === 'leader'
     const digests = (yield* draftsOf(context, withSite)).map(({ digest }) => digest).join()
     const known = acknowledged(context)
     if (digests === (known.get(target) ?? '')) return
-    const [writer, path] = JSON.parse(target) as [PeerId, string]
     const params = { path, peer: config.identity.peer, withSite }
     yield* ask(context, writer, 'setup.changed', params, { timeoutMs: SAVE_MS })
     for (const other of known.keys()) if (!targetsOf(context).has(other)) known.delete(other)
@@ -48,16 +51,20 @@ export const SETUP_OFFERS: Loop<Context> = {
   },
 }
 
-/** Returns the repositories of this site's rules whose writers can be asked, each as JSON of the writer and the path. */
+/**
+ * Returns the repositories of this site's rules whose writers can be asked or are lost, each as JSON of
+ * the writer's name, the path, and the writer's id unless it is lost.
+ */
 function targetsOf(context: Context): Set<string> {
   const { mesh, site } = context.agreement
   if (Math.min(mesh.level, site.level) < PROTECTED_SITES) return new Set()
   return new Set(
     backupRulesOf(site.state).flatMap(({ to, via }) => {
+      if (lostWriter(context, { to, via })) return JSON.stringify([via, to])
       const writer = findPeer(context, via)
       const isThere =
         writer.ok && canAsk(context, writer.value.id) && !mesh.state.peers[writer.value.id]?.sleep
-      return isThere ? JSON.stringify([writer.value.id, to]) : []
+      return isThere ? JSON.stringify([via, to, writer.value.id]) : []
     }),
   )
 }
@@ -89,6 +96,7 @@ function* save(context: Context, path: string, peer: PeerId, withSite: boolean):
   const site = sites[peers[peer]?.site ?? ''] ?? refuse({ code: 'NOT_FOUND', what: 'peer', name: peer })
   const repository = repositoryAt(context, path)
   const newest = new Map((yield* repository.setups(site.id)).map((each) => [each.subject, each]))
+  yield* repository.renewKey()
   yield* repository.sealKeyForOwner()
   const offered = yield* ask(context, peer, 'setup.digests', { withSite })
   for (const [subject, digest] of Object.entries(offered)) {

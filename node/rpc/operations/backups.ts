@@ -4,7 +4,7 @@
  * names the backup repository.
  */
 import { z } from 'zod'
-import { PING_URL_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { BACKUP_PINGS_MAX, PING_URL_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { issuedAddresses } from '../../../protocols/networks.ts'
 import { point } from '../../../protocols/points.ts'
 import { backupFindings } from '../../../storage/backup-findings.ts'
@@ -58,6 +58,12 @@ const login = z
   })
   .optional()
 
+const pingUrl = z
+  .string()
+  .max(PING_URL_MAX)
+  .regex(/^https?:\/\/[!-~]+$/, 'write a URL that begins with https:// or http://')
+  .refine((text) => URL.canParse(text), 'write a valid URL')
+
 /** New names for bridges or pools, by their old names. */
 export const nameMap = z.record(z.string().max(64), z.string().min(1).max(64)).optional()
 
@@ -81,6 +87,11 @@ export const BACKUPS = {
       key: z.string().max(4_096).optional().describe('a text with the key'),
       login,
       plain: flag,
+      allowsSecrets: z
+        .boolean()
+        .optional()
+        .describe('true: VMs with secrets may be backed up there unencrypted'),
+      sharesLogin: z.boolean().optional().describe('whether the other hosts of this site get the login'),
       writes: flag,
       isNew: flag,
     }),
@@ -89,6 +100,8 @@ export const BACKUPS = {
       isFresh: z.boolean().describe('the key is new, and the operator has to keep it'),
       via: z.string().describe('this peer, as site/name'),
       isSealed: z.boolean().optional().describe("the owner's key of this site opens the repository"),
+      isReplaced: z.boolean().optional().describe('later backups have a key that this peer lacks'),
+      refusesSecrets: z.boolean().optional().describe('it is plain, and `allowsSecrets` has not been given'),
     }),
     kind: 'backup-place',
     changes: true,
@@ -138,13 +151,7 @@ export const BACKUPS = {
   'backup.ping': {
     params: ofVms.extend({
       site: typedName.optional(),
-      url: z
-        .string()
-        .max(PING_URL_MAX)
-        .regex(/^https?:\/\/[!-~]+$/, 'write a URL that begins with https:// or http://')
-        .refine((text) => URL.canParse(text), 'write a valid URL')
-        .nullable()
-        .describe('null ends the calls'),
+      url: pingUrl.nullable().describe('null ends the calls'),
     }),
     answer: z.object({ server: z.string().describe('the host and port of the URL; empty without one') }),
     kind: 'backup-ping',
@@ -290,6 +297,43 @@ export const BACKUP_QUESTIONS = {
   'backup.tend-volume': {
     params: tending.extend({ volume: shaped(volumeRecord), isImage: z.boolean().optional() }),
     answer: tended.extend({ isSaved: z.boolean().optional() }),
+    askers: 'mesh',
+  },
+  /** Reads the marker of a repository, by which a host shows that it reaches it. */
+  'backup.marker': {
+    params: atPlace.extend({ login }),
+    answer: z.object({ fingerprint: z.string().max(64).optional(), id: z.string().max(64).optional() }),
+    askers: 'site',
+  },
+  /** Gives a host what it needs to open a repository, and to stand in for `writer`. */
+  'backup.share': {
+    params: atPlace.extend({
+      writer: z.string().max(64),
+      key: secret,
+      login,
+      plain: z.boolean(),
+      allowsSecrets: z.boolean(),
+      pings: z
+        .array(
+          z.strictObject({
+            of: z.string().min(1).max(64),
+            url: pingUrl.optional(),
+            version: z
+              .int()
+              .min(0)
+              .max(2 ** 50),
+          }),
+        )
+        .max(BACKUP_PINGS_MAX),
+    }),
+    answer: z.object({}),
+    askers: 'site',
+    changes: true,
+  },
+  /** Tells whether `writer` has shared the repository with this host. */
+  'backup.stands-in': {
+    params: atPlace.extend({ writer: z.string().max(64) }),
+    answer: z.object({ standsIn: z.boolean() }),
     askers: 'mesh',
   },
   /** Works like `backup.revive` for a free volume. */

@@ -168,7 +168,7 @@ test.serial('it keeps its kernel until it is given a newer one, also through a b
   await typed('vm restart app')
   t.is(await inApp('cat /note'), 'kept')
   mkdirSync(file('backups'))
-  await typed(`vm backup app --to ${file('backups')} --plain`)
+  await typed(`vm backup app --to ${file('backups')} --plain --yes`)
   await typed('vm stop app')
   await typed('vm delete app --yes')
   await typed(`backup restore ${file('backups')} app --to harbour --plain --no-start --yes`, 'quay')

@@ -129,7 +129,7 @@ mesh.run(40_000)
 const OPEN = {
   'it is in the log of the mesh, or in the gossip':
     'raft.read raft.electable raft.kept digests.read digests.fresh vm.find vm.claimed vm.page',
-  'it tells whether something could be done': 'image.vouch failover.check',
+  'it tells whether something could be done': 'image.vouch failover.check backup.stands-in',
   'the answer has only what concerns the asker': 'point.page job.show events events.news image.find',
   'only a spare of the site that owns a secret can open the answer': 'secrets.hand-over',
   'it tells whether a host still waits for an image whose id the asker knows': 'early.awaited',

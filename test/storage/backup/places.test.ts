@@ -3,13 +3,26 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import { type Backup, type Opened, type Opening, SILENT_PHASE } from '../../../storage/backup/backups.ts'
+import type { Done } from '../../../protocols/outcome.ts'
+import {
+  type Backup,
+  type Listing,
+  type Marker,
+  type Opened,
+  type Opening,
+  SILENT_PHASE,
+} from '../../../storage/backup/backups.ts'
 import { folderObjects, whyUnmounted } from '../../../storage/backup/folder.ts'
+import { accessIn } from '../../../storage/backup/known-places.ts'
+import { lockToWrite } from '../../../storage/backup/locks.ts'
 import { MARKER } from '../../../storage/backup/objects.ts'
 import { openBackups } from '../../../storage/backup/peer-backups.ts'
+import { nameOf } from '../../../storage/backup/repository.ts'
 import { keyIn, newKey } from '../../../storage/backup/sealing.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import { newHost, pointOf, TASK, wordsOf } from './support.ts'
+
+type Peer = ReturnType<typeof openBackups>
 
 test('the mount point of a disk that was pulled out stays empty, and another peer reads the disk with its key', async (t) => {
   const host = await newHost(t)
@@ -48,6 +61,8 @@ test('the mount point of a disk that was pulled out stays empty, and another pee
 
   const plain = join(host.folder, 'plain')
   t.deepEqual(await open(crane, plain, { plain: true }), { isFresh: false })
+  t.like(await toPromise((done) => crane?.access(plain, done)), { plain: true, allowsSecrets: false })
+  t.regex((await toPromise<Marker>((done) => heron?.marker(plain, undefined, done))).id ?? '', /^\w{32}$/)
   await open(heron, plain, { writes: false })
   await t.throwsAsync(open(heron, plain, {}), { message: /not encrypted/ })
 
@@ -56,6 +71,50 @@ test('the mount point of a disk that was pulled out stays empty, and another pee
   t.regex((await whyUnmounted(join(usb, 'godwit'), fstab)) ?? '', /is not mounted/)
   t.is(await whyUnmounted(plain, fstab), undefined)
   await t.throwsAsync(open(crane, fstab, {}), { message: /it is a file/ })
+})
+
+test('the key of a stolen host opens nothing that is written later, and the new key alone opens all', async (t) => {
+  const hosts = [await newHost(t), await newHost(t), await newHost(t)] as const
+  const [crane, thief, blank] = hosts.map((each) => openBackups(each.folder, 'peer', each)) as [
+    Peer,
+    Peer,
+    Peer,
+  ]
+  t.teardown(() => Promise.all([crane, thief, blank].map((each) => each.close())))
+  const nas = join(hosts[0].folder, 'nas')
+  const open = (at: Peer, key?: string) =>
+    toPromise<Opened>((done) =>
+      at.open(nas, { key, plain: false, writes: key === undefined, isNew: false }, done),
+    )
+  const list = (at: Peer) => toPromise<Listing>((done) => at.list(nas, undefined, done))
+  const save = async (word: string, storedMs: number): Promise<Backup> => {
+    const point = await pointOf(hosts[0], [word], storedMs)
+    return toPromise((done) => crane.save(nas, { point, storedMs }, TASK, done))
+  }
+  await open(thief, (await open(crane)).key)
+  const old = await save('old', 1)
+  const renewal = { key: newKey(), stolen: ['thief'], site: 'abcd1234', owner: 'anna', sealed: 'sealed' }
+  const renew = () => toPromise((done) => crane.renewKey(nas, renewal, done))
+  const lock = await lockToWrite(folderObjects(nas), { peer: 'heron', run: '1' }, TASK.signal, () => {})
+  await t.throwsAsync(renew(), { message: /another job still uses it/ })
+  await lock.release()
+  t.true(await renew())
+  const later = await save('new', 2)
+
+  t.deepEqual(await list(thief), { backups: [old], unreadable: [nameOf(later)] })
+  for (const work of [
+    (done: Done<unknown>) => thief.load(nas, later, TASK, done),
+    (done: Done<unknown>) => thief.sweep(nas, TASK, done),
+  ])
+    await t.throwsAsync(toPromise(work), { message: /damaged/ })
+  await open(blank, renewal.key)
+  t.deepEqual((await list(blank)).backups, [old, later])
+  await toPromise<void>((done) => blank.load(nas, old, TASK, done))
+  t.deepEqual(await wordsOf(hosts[2], old.point), ['old'])
+})
+
+test('a plain repository of an earlier release keeps taking VMs with secrets', (t) => {
+  t.true(accessIn({ place: '/nas', keys: [], plain: true, isUsed: true }).allowsSecrets)
 })
 
 test('a place that hangs says so, holds no other, and its job can be cancelled', async (t) => {

@@ -158,8 +158,8 @@ test('another key, a marker that was made plain, and a later version are refused
   await t.throwsAsync(openRepository(objects, undefined), { message: /lacks their key/ })
   await objects.put(MARKER, Buffer.from('{"format":"godwit-backup","version":1,"encryption":"none"}'))
   await t.throwsAsync(openRepository(objects, KEY), { message: /not encrypted/ })
-  await objects.put(MARKER, Buffer.from('{"format":"godwit-backup","version":2}'))
-  await t.throwsAsync(openRepository(objects, KEY), { message: /version 2 of the format/ })
+  await objects.put(MARKER, Buffer.from('{"format":"godwit-backup","version":3}'))
+  await t.throwsAsync(openRepository(objects, KEY), { message: /version 3 of the format/ })
 })
 
 test('a sweep deletes nothing when a record is not returned, or is missing from one list', async (t) => {

@@ -15,7 +15,7 @@ import { untilSiteFailoverApplies } from '../../waits/site-failover.ts'
 import { unlessOlder, usage } from '../../failures.ts'
 import type { Session } from '../../session.ts'
 import { VMS } from '../arguments.ts'
-import { openRepository } from '../backup-access.ts'
+import { openForBackups } from '../backup-access.ts'
 import { backupChangeOf, describeCovered, gapsIn, SITE_BACKUP_OPTIONS } from '../site-backups.ts'
 import { setPing } from '../ping-flag.ts'
 import { checkKeep } from '../keep-flag.ts'
@@ -185,7 +185,12 @@ async function protectSite(session: Session): Promise<number> {
   const request = { site, changes, ...backupChangeOf(session) }
   if (!(await confirmedSiteRule(session, before, request))) return 1
   const { addBackup } = request
-  if (addBackup !== undefined) addBackup.via = (await openRepository(session, addBackup.to, true)).via
+  if (addBackup !== undefined) {
+    const vms = async () => (await session.get('backup.coverage', { site })).vms.map(({ id }) => id)
+    const opened = await openForBackups(session, addBackup.to, vms)
+    if (opened === undefined) return 1
+    addBackup.via = opened.via
+  }
   const answered = await sendChange(session, 'site.protect', request, typed)
   await session.show('protection', answered)
   const after = answered.value

@@ -21,6 +21,7 @@ export class Homelab {
   readonly world: World
   readonly cluster: Cluster
   readonly terminals: Terminals
+  readonly env = { PAY: SECRET }
   readonly folder = mkdtempSync(join(tmpdir(), 'godwit-homelab-'))
 
   /** @param seed Meshes with different seeds share no id and no key. */
@@ -35,7 +36,7 @@ export class Homelab {
       keysOf: (name) => realKeys(`${name} ${seed}`),
     })
     for (const host of this.cluster.hosts) host.abilities = { ...ABILITIES, bridges }
-    this.terminals = new Terminals(this.world, { cwd: this.folder, env: { PAY: SECRET } })
+    this.terminals = new Terminals(this.world, { cwd: this.folder, env: this.env })
     this.cluster.form(() => {})
     this.run(15_000)
   }

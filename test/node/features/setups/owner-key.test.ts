@@ -43,8 +43,8 @@ test.serial(
 
     lab.run(10_000)
     writeFileSync(join(lab.folder, 'owner.key'), key)
-    await lab.type('backup list /nas', 3, 'office-2')
-    t.regex(await lab.type('backup list /nas --key-file owner.key', 0, 'office-2'), /web/)
+    await lab.type('backup list /nas', 3, 'shop-1')
+    t.regex(await lab.type('backup list /nas --key-file owner.key', 0, 'shop-1'), /web/)
   },
 )
 
