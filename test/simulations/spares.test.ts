@@ -89,17 +89,22 @@ longSerial('without an escrow the VM waits for apply, which seals its secrets ag
   })
 })
 
-longSerial('a fleet makes a VM anew of which nothing is left', async (t) => {
-  const shops = new Shops(t, 1)
-  await shops.play(async () => {
-    const old = await shops.opens(`${TILL.replace(/ {2}protect.*\n/, '')}escrow: office\n`)
-    old.cutPower()
-    const { said, token } = await shops.ordersSpare(old)
-    t.regex(said, /till has no replica and no backup/)
-    const { box } = await shops.plugs('spare', token)
-    await shops.until('a till runs', () => shops.hostsWithGuests().includes(box))
-  })
-})
+longSerial(
+  'a fleet makes a VM anew of which nothing is left, although it is locked against deletion',
+  async (t) => {
+    const shops = new Shops(t, 1)
+    await shops.play(async () => {
+      const old = await shops.opens(
+        `${TILL.replace(/ {2}protect.*\n/, '  deletionLock: true\n')}escrow: office\n`,
+      )
+      old.cutPower()
+      const { said, token } = await shops.ordersSpare(old)
+      t.regex(said, /till has no replica and no backup/)
+      const { box } = await shops.plugs('spare', token)
+      await shops.until('a till runs', () => shops.hostsWithGuests().includes(box))
+    })
+  },
+)
 
 for (const hosts of [2, 3])
   longSerial(

@@ -30,7 +30,8 @@ export const VM_DELETION = {
     const { agreement } = context
     let vm = yield* atSite(context, call)
     const purge = call.params.purge === true && { purge: true }
-    refuseIf(whyLocked(vm))
+    const unlocked = isLocked(vm) && isMadeAnew(context, vm) && { ignoresLock: true }
+    if (!unlocked) refuseIf(whyLocked(vm))
     // With --force, the loop checks again after the wait, so that the deletion is forced if the host was lost
     // meanwhile.
     while (!(call.params.force && needsForce(context, vm))) {
@@ -45,7 +46,7 @@ export const VM_DELETION = {
       vm = left
     }
     yield* cancelForLostSource(context, vm)
-    yield* proposeSite(context, { kind: 'vm-delete', vm: vm.id, force: true, ...purge })
+    yield* proposeSite(context, { kind: 'vm-delete', vm: vm.id, force: true, ...purge, ...unlocked })
     if (purge) yield* tryToCatchUp(context, 'site')
     return yield* ended(context, vm)
   },
@@ -80,6 +81,12 @@ export function* sweepSite(context: Context, name: VmId): Routine<{ purgesLater?
   })
   return late.flat().length === 0 ? {} : { purgesLater: late.flat() }
 }
+
+/** Whether a spare has replaced the VM's host, and the operator has agreed that its fleet creates the VM again. */
+const isMadeAnew = ({ agreement }: Context, { host, id }: SiteVm): boolean =>
+  Object.values(agreement.mesh.state.spares ?? {}).some(
+    (spare) => spare.peer !== undefined && spare.host === host && spare.anew.includes(id),
+  )
 
 /** The log refuses a locked VM too, but a forced deletion would cancel the VM's move before that. */
 const whyLocked = (vm: SiteVm): Failure | undefined =>

@@ -216,14 +216,17 @@ export const VMS = {
     force: since(FORCED_DELETIONS, optional(boolean)),
     /** Whether the deletion is final. It stays so if the VM is deleted again meanwhile. */
     purge: since(PROTECTED_SITES, optional(boolean)),
+    /** Set for a fleet's VM of which no data is left, so that its lock has nothing to protect. */
+    ignoresLock: since(PROTECTED_SITES, optional(boolean)),
   })({
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, { vm: id, force = false, purge = false }, at) {
+    apply(state, { vm: id, force = false, ignoresLock = false, purge = false }, at) {
       const vm = state.vms[id]
       if (vm === undefined) return noVm(id)
       const canBeUndone = at.level >= PROTECTED_SITES
-      if (canBeUndone && isLocked(vm) && !vm.deleting) return failed({ code: 'VM_LOCKED', vm: vm.name })
+      if (canBeUndone && isLocked(vm) && !vm.deleting && !ignoresLock)
+        return failed({ code: 'VM_LOCKED', vm: vm.name })
       const isPurge = purge || vm.deletion?.isPurge === true
       if (force) return deleteLost(state, vm, at.level, isPurge)
       if (vm.move !== undefined) return busy(vm)
