@@ -59,5 +59,9 @@ export function limitOf(
       : spec.devices && limit.devices
 }
 
+/** Like `limitOf` for a move. A VM that returns to its site may leave a folder, because its own is at that site. */
+export const whyUnmovable = (spec: Parameters<typeof limitOf>[0], isReturn: boolean): string | undefined =>
+  isReturn && !isOfProgram(spec) ? undefined : limitOf(spec, 'move')
+
 export const staysOnHost = (spec: VmSpec): boolean =>
   spec.policy === 'pinned' || limitOf(spec, 'move') !== undefined

@@ -21,6 +21,7 @@ import {
   tiesOf,
   whyBroken,
 } from '../../state/ties.ts'
+import { wayBackTo } from '../../state/returning-vms.ts'
 import { findVm } from '../../toolkit/lookup.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import type { Context } from './context.ts'
@@ -62,7 +63,7 @@ export function* followersOf(
     return tie.kind === 'together' ? whyBroken(tie, others, to, 'joins') : undefined
   })
   if (why !== undefined) refuse(refusedMove(vm.name, { host: mesh.sites[to]?.name ?? to, why }))
-  refuseIf(firstDefined(followers, whyPinned))
+  refuseIf(firstDefined(followers, (each) => whyPinned(each, wayBackTo(mesh, each.id, to) !== undefined)))
   return followers.map((each) => ({
     id: each.id,
     name: each.name,

@@ -39,6 +39,7 @@ import { whyBound } from '../vms/fleet-locks.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
+import { foldersOf } from '../../vm/containers/container-folders.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { checkWorkloadMove, moveWorkload } from './workload-move.ts'
 
@@ -71,7 +72,7 @@ export const MOVES = {
     if (assigned && jobs.get(assigned.job)) return { job: assigned.job }
     const target = must(checked)
     const vm = agreement.site.state.vms[found.id] ?? found
-    refuseIf(whyNotNow(context, vm))
+    refuseIf(whyNotNow(context, vm, params.returns === true))
 
     const job = assigned?.job ?? newUlid(ports.clock.wallMs(), ports.dice)
     const { choice, host, site } = target
@@ -125,7 +126,8 @@ export function beginAgain(
   const { name, spec } = asArriving(vm, to)
   const intent = agreement.mesh.state.moves[id]?.m === m ? agreement.mesh.state.moves[id] : undefined
   const isOutdated = intent !== undefined && (intent.spec !== spec || intent.wanted !== vm.wanted)
-  if (isOutdated || whyNotNow(context, vm) !== undefined) return 'changed'
+  const isReturn = wayBackTo(agreement.mesh.state, id, to.site) !== undefined
+  if (isOutdated || whyNotNow(context, vm, isReturn) !== undefined) return 'changed'
   if (to.site !== config.identity.site && connectedOf(context, to.site).length === 0) return 'later'
   moves.begin(m, { ...vm, name, spec }, { ...to, host: intent?.host ?? to.host })
   return 'begun'
@@ -254,7 +256,11 @@ function warningsOf(
       isLive,
     )
   const replicas = replicaWarnings(context, vm, host)
-  const warnings = [...(cards ?? []), ...replicas]
+  const folders = foldersOf(specOf(vm)).map(
+    (name) =>
+      `the files in folder ${name} stay on ${context.config.identity.peerName}; ${vm.name} gets those that its new host has there`,
+  )
+  const warnings = [...(cards ?? []), ...replicas, ...folders]
   return warnings.length === 0 ? {} : { warnings }
 }
 
@@ -282,7 +288,10 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
   const { agreement } = context
   const named = findTarget(context, params.to)
   yield* catchUpIfDraining(context, named.ok ? named.value.host : undefined)
-  refuseIf(whyNotNow(context, vm) ?? whyDamaged(context, vm, named.ok ? named.value.host : undefined))
+  refuseIf(
+    whyNotNow(context, vm, params.returns === true) ??
+      whyDamaged(context, vm, named.ok ? named.value.host : undefined),
+  )
   const target = targetOf(context, vm, params)
   const bound = whyBound(agreement.site.state, vm) ?? whyOfDrill(vm)
   if (target.site !== context.config.identity.site) refuseIf(bound)
@@ -357,6 +366,7 @@ function whyOfDrill({ name, origin }: SiteVm): Failure | undefined {
 function whyNotNow(
   { moves, ports, powerCommands, unconfirmedGrants }: Context,
   vm: SiteVm,
+  isReturn: boolean,
 ): Failure | undefined {
   const { id, name, move } = vm
   const m = move?.m ?? moves.activeMove(id)
@@ -365,9 +375,11 @@ function whyNotNow(
   const incomplete = ports.drivers.whyNotCaptured(id)
   if (incomplete !== undefined) return incomplete
   if (ports.drivers.namedIn(vm).capture === undefined)
-    return whyPinned(vm) ?? { code: 'MOVE_REFUSED', vm: name, why: 'its driver cannot capture disks' }
+    return (
+      whyPinned(vm, isReturn) ?? { code: 'MOVE_REFUSED', vm: name, why: 'its driver cannot capture disks' }
+    )
   const why = unconfirmedGrants.whyCatchingUp() ?? unconfirmedGrants.whyUnconfirmed(id)
-  return why === undefined ? whyPinned(vm) : { code: 'MOVE_REFUSED', vm: name, why }
+  return why === undefined ? whyPinned(vm, isReturn) : { code: 'MOVE_REFUSED', vm: name, why }
 }
 
 /**

@@ -7,7 +7,7 @@ import type { Failure } from '../../../../protocols/errors.ts'
 import { type Phrase, spelled, type Words } from '../../../../protocols/wording/phrases.ts'
 import { refusedPinned } from '../../../../migration/move/mode.ts'
 import { specOf } from '../../../vm/spec/stored-spec.ts'
-import { limitOf } from '../../../vm/runtime-limits.ts'
+import { whyUnmovable } from '../../../vm/runtime-limits.ts'
 import type { Cause } from '../../../../protocols/causes.ts'
 
 type Asked = { readonly vm: string; readonly host: string }
@@ -67,8 +67,11 @@ function nextFor(vm: string, { cause, host, why }: Reason): { next?: string } {
   return row === undefined ? {} : { next: row(why, { vm, host }) }
 }
 
-export function whyPinned(vm: { readonly name: string; readonly spec: string }): Failure | undefined {
-  const why = limitOf(specOf(vm), 'move')
+export function whyPinned(
+  vm: { readonly name: string; readonly spec: string },
+  isReturn: boolean,
+): Failure | undefined {
+  const why = whyUnmovable(specOf(vm), isReturn)
   if (why !== undefined) return { code: 'MOVE_REFUSED', vm: vm.name, why }
   return specOf(vm).policy === 'pinned' ? refusedPinned(vm.name) : undefined
 }

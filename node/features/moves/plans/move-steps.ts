@@ -11,7 +11,7 @@ import type { Answer, Params } from '../../../rpc/operations.ts'
 import type { PlanDraft, Step } from '../../../state/plans.ts'
 import { ask, askHere } from '../../../toolkit/ask.ts'
 import { type Asker, refused, type Scene, type StepKind } from './step-kind.ts'
-import { limitOf } from '../../../vm/runtime-limits.ts'
+import { whyUnmovable } from '../../../vm/runtime-limits.ts'
 
 type MoveTerms = Omit<Params<'vm.move-batch'>, 'names' | 'isEager'>
 type Movable = { readonly name: string; readonly dependsOn: readonly string[] }
@@ -112,7 +112,7 @@ export const MOVE: StepKind = {
     // A site's log records that a VM has left a moment after its move has ended.
     if (returns && vm.site === to && vm.job !== '')
       refuse({ code: 'PEER_BUSY', peer: vm.host, what: `the move of ${vm.name}` })
-    const why = limitOf(spec, 'move')
+    const why = whyUnmovable(spec, returns === true)
     if (why !== undefined) refuse({ code: 'MOVE_REFUSED', vm: vm.name, why })
     if (spec.policy === 'pinned') refuse(refusedPinned(vm.name))
     return vm.hostId
