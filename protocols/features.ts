@@ -135,9 +135,11 @@ export const FEATURES: readonly Feature[] = [
     // This level adds: commands `site-owner`, `site-restore` and `network-restore`, with fields `owner` and `restore` of a site;
     // the deleted VMs and volumes of a site, with `vm-undelete`, `vm-purge`, `present-deletion`, `volume-undelete` and `volume-purge`; field
     // `isPurged` of tombstones and homes; `lostSite` of a removed host; `deletionLock` in a spec.
+    // It also adds: the estates of hosts and the escrow of a site, with `site-share`, `site-escrow`, `peer-will`,
+    // `laptops-inherit`, `laptops-disinherit` and `assets-left`; `standsFor` of a published port; `ignoresLock` of `vm-delete`.
     until:
       'backups hold no set-up; a deletion cannot be undone, and `--purge` reaches only the host of the VM; `site restore`, ' +
-      '`owner-key` and `--deletion-lock` are refused',
+      '`owner-key`, `--deletion-lock`, `--share-secrets` and `--publish-ports` are refused; a spare gets no ports and no laptops',
   },
 ]
 

@@ -380,6 +380,10 @@ export const DEPUTIES_MAX = 2
 export const SPARES_MAX = 64
 /** The most VMs whose return is checked after a spare has joined. The mesh's state has their names. */
 export const DROPPED_VMS_MAX = 256
+/** The most ports, folders and other assets of lost hosts that are reported as left behind. The mesh's state has them. */
+export const LEFT_BEHIND_MAX = 256
+/** The most other sites that may have a site's secrets. Two hosts of each fill the recipients of one envelope. */
+export const ESCROW_SITES_MAX = 4
 /** The most viewer tokens. A request to a status endpoint is compared with all of them. */
 export const VIEWER_TOKENS_MAX = 64
 /** The most operators of a mesh. Each peer keeps the whole list, so that it can admit an operator while it is cut off. */
@@ -458,6 +462,8 @@ export const SECRET_BYTES_MAX = 8_192
  * other hosts of the site ask one of them.
  */
 export const SEALED_HOSTS_MAX = 8
+/** The hosts of another site that keep secrets for a spare host. There are two because one may be down when the spare starts. */
+export const ESCROW_HOSTS = 2
 /** The longest encrypted envelope, which holds all the user data of a queued `vm create` in base64. */
 export const ENVELOPE_LENGTH_MAX = 48 * 1024
 /** The most commands that wait for sites which are cut off. Every peer holds them. */

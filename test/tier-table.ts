@@ -31,7 +31,7 @@ const TABLE: Table = {
     '{e2e,lab,node/drivers/qemu,protocols/libp2p}/',
     // Most files of these folders simulate whole meshes.
     '{simulations,node/api}/',
-    'node/features/{fleets,moves,networks,setups}/',
+    'node/features/{estates,fleets,moves,networks,setups}/',
     // These are the slow files of quick folders.
     'unyielded',
     'migration/{availability/cost-estimate,gateway/piece-hashes,gateway/url,live/migration-streams,ram/memory}',

@@ -9,6 +9,7 @@ import { unrecordedBars } from '../state/bars.ts'
 import { fleetsOf } from '../state/fleets/mesh-fleets.ts'
 import { pinsKeptBy, pinsOf } from '../state/mesh-pins.ts'
 import { peersOfSite } from '../state/mesh.ts'
+import { networksOf } from '../state/networks.ts'
 import { projectsOf } from '../state/access/projects.ts'
 import { openIn } from '../state/queue.ts'
 import { isWitness } from '../state/site.ts'
@@ -64,6 +65,13 @@ export const FEATURES = {
     load: () => import('./early-starts/feature.ts'),
     answers: ['early'],
     isUsed: ({ retention }) => retention.holds.all().length > 0,
+  },
+  estates: {
+    load: () => import('./estates/feature.ts'),
+    answers: ['escrow'],
+    isUsed: ({ agreement: { mesh, site }, config: { alerts, identity } }) =>
+      (alerts ?? mesh.state.estates ?? site.state.escrow) !== undefined ||
+      networksOf(mesh.state).some(({ entries }) => entries?.[identity.peer] !== undefined),
   },
   events: { load: () => import('./monitoring/events/feature.ts'), answers: ['audit', 'events'] },
   failover: {

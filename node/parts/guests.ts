@@ -118,10 +118,16 @@ export class Guests {
     const hosts = (): string[] => Object.keys(deps.agreement.site.state.hosts)
     const escrows = (): string[] => {
       const { state } = deps.agreement.mesh
-      return peersOfSite(state, state.peers[identity.peer]?.spareFrom ?? '')
+      const { escrow = [] } = state.sites[identity.site] ?? {}
+      return [state.peers[identity.peer]?.spareFrom ?? '', ...escrow].flatMap((id) => peersOfSite(state, id))
+    }
+    const escrowSiteOf = (peer: string): string | undefined => {
+      const { peers, sites } = deps.agreement.mesh.state
+      const id = peers[peer]?.site ?? ''
+      return deps.agreement.site.state.escrow?.includes(id) ? sites[id]?.name : undefined
     }
     const ofFleet = (vm: VmId): string | undefined => userDataOfFleet(deps.agreement.site.state, vm)
-    const secrets = new HostSecrets(identity, given, { rpc: deps.rpc, hosts, escrows, ofFleet })
+    const secrets = new HostSecrets(identity, given, { rpc: deps.rpc, hosts, escrows, escrowSiteOf, ofFleet })
     this.#runner = new Runner(given.clock)
     const ports = { ...given, runner: this.#runner, userData: secrets.files }
     this.secrets = secrets

@@ -3,18 +3,27 @@
  * asks the other hosts of its site to add it, and stores the result with the VM's user data. From then on it can start
  * that VM without help.
  *
- * Invariant: an envelope is opened only at its site and for its project, and only a host of that site is added to it.
+ * Invariant: an envelope is opened only at its site and for its project, and only a host of that site or of its
+ * escrow is added to it.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
-import { SEALED_HOSTS_MAX } from '../../protocols/limits.ts'
+import { ESCROW_HOSTS, SEALED_HOSTS_MAX } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Identity } from '../../storage/records.ts'
 import { firstFound } from '../base/tasks.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import { DEFAULT_PROJECT } from '../state/access/projects.ts'
-import { audienceOf, sealedAlsoFor, type SecretValues, unseal } from '../vm/user-data/envelope.ts'
-import { splitSealed } from '../vm/user-data/sealed-user-data.ts'
+import {
+  audienceOf,
+  copiedFor,
+  isCopy,
+  sealedAlsoFor,
+  type SecretValues,
+  unseal,
+  whyTooLong,
+} from '../vm/user-data/envelope.ts'
+import { splitSealed, withSealed } from '../vm/user-data/sealed-user-data.ts'
 import { fillSecrets } from '../vm/user-data/secret-filling.ts'
 import type { UserDataFiles } from '../vm/user-data/user-data-files.ts'
 
@@ -28,8 +37,10 @@ type Ports = {
 type Site = {
   readonly rpc: Pick<Rpc, 'call'>
   hosts(): readonly PeerId[]
-  /** On a spare host, returns the peers of the site that has ordered the spare. They may keep its secrets in escrow. */
+  /** Returns the peers that may keep this site's secrets: those of its escrow, and on a spare those that have ordered it. */
   escrows?(): readonly PeerId[]
+  /** Returns the name of a peer's site, if this site's escrow names it. */
+  escrowSiteOf?(peer: PeerId): string | undefined
   /** Returns the VM's user data, with its secrets as the VM's fleet has last encrypted them. */
   ofFleet?(vm: VmId): string | undefined
 }
@@ -134,22 +145,44 @@ export class HostSecrets {
   }
 
   /**
-   * Seals the stored user data of a recovery point also for those holders of the point that are hosts of this site. A
-   * holder that joined later could otherwise start the VM only while an earlier host answers.
+   * Seals the stored user data of a recovery point also for those holders of the point that are hosts of this site or of
+   * its escrow. They can then pass the secrets to a new host of this site. A site of the escrow also gets a copy of its
+   * own, with which it can start the VM.
    */
   forHolders(stored: string, holders: readonly PeerId[], done: Done<string>): void {
-    const envelope = this.#ofSite(splitSealed(stored).envelopes)
-    const hosts = holders.filter((peer) => this.#site.hosts().includes(peer)).slice(0, SEALED_HOSTS_MAX - 1)
-    if (envelope === undefined || hosts.length === 0) return done(ok(stored))
+    const { envelopes, text } = splitSealed(stored)
+    const envelope = this.#ofSite(envelopes)
+    const escrow = Map.groupBy(holders, (peer) => this.#site.escrowSiteOf?.(peer) ?? '')
+    escrow.delete('')
+    const near = holders.filter((peer) => this.#site.hosts().includes(peer))
+    const far = [...escrow.values()].flatMap((peers) => peers.slice(0, ESCROW_HOSTS))
+    const hosts = [...far, ...near].slice(0, SEALED_HOSTS_MAX - 1)
+    if (envelope === undefined || (hosts.length === 0 && !envelopes.some(isCopy))) return done(ok(stored))
     const { secrets } = this.#ports
     secrets.keys((keys) => {
       if (!keys.ok) return done(keys)
+      const { own } = keys.value
+      const newKey = (): Uint8Array => secrets.make()
       let sealed = envelope
       // Each new recipient of the sealed secrets may push out the oldest recipient, so this host adds itself again
       // first.
       for (const host of [this.#identity.peer, ...hosts])
-        sealed = sealedAlsoFor(sealed, keys.value.own, keys.value.of(host), () => secrets.make()) ?? sealed
-      done(ok(stored.replace(envelope, () => sealed)))
+        sealed = sealedAlsoFor(sealed, own, keys.value.of(host), newKey) ?? sealed
+      // A VM that has come back from a replica has that replica's copies, whose values may be outdated.
+      const others = envelopes.filter((each) => each !== envelope && !isCopy(each))
+      let result = [sealed, ...others].reduce(withSealed, text)
+      for (const [site, peers] of escrow) {
+        if (others.some((each) => audienceOf(each).site === site)) continue
+        const copy = copiedFor(
+          envelope,
+          own,
+          { site, hosts: peers.map((peer) => keys.value.of(peer)) },
+          newKey,
+        )
+        if (copy !== undefined && whyTooLong(withSealed(result, copy)) === undefined)
+          result = withSealed(result, copy)
+      }
+      done(ok(result))
     })
   }
 

@@ -18,6 +18,7 @@ import { IMAGES } from './operations/images.ts'
 import { JOBS } from './operations/jobs.ts'
 import { MESH } from './operations/mesh.ts'
 import { OPERATORS } from './operations/operators.ts'
+import { ESCROW_OPERATIONS } from './operations/estates.ts'
 import { SETUPS } from './operations/setups.ts'
 import { BACKUPS } from './operations/backups.ts'
 import { BALANCE } from './operations/balance.ts'
@@ -69,6 +70,7 @@ const rows = {
   ...FAILOVER,
   ...LOST_SITE,
   ...SPARE_OPERATIONS,
+  ...ESCROW_OPERATIONS,
   ...SITES,
   ...SITE_RIGHTS,
   ...RECOVERY_KEY,

@@ -15,6 +15,7 @@ import { emptyMesh, isRemoved, meshState, type MeshState } from './mesh.ts'
 import { forbidden, type Proposal } from './access/proposers.ts'
 import { answeredAt } from './released/refusals.ts'
 import { BARS } from './mesh-commands/bars.ts'
+import { ESTATES } from './mesh-commands/estates.ts'
 import { TIES } from './mesh-commands/ties.ts'
 import { NETWORK_ACCESS } from './mesh-commands/network-access.ts'
 import { NETWORK_COMMANDS } from './mesh-commands/networks.ts'
@@ -40,6 +41,7 @@ const rows = {
   ...PIN_COMMANDS,
   ...ARMINGS,
   ...BARS,
+  ...ESTATES,
 }
 
 export type MeshCommand = CommandOf<typeof rows>

@@ -61,6 +61,7 @@ import { meshArming } from '../../protocols/site-leases.ts'
 import { origin } from '../../protocols/points.ts'
 import { withVmRecord } from '../../protocols/vm-record.ts'
 import { budgetReport } from './budgets.ts'
+import { estates, leftBehind } from './estate-records.ts'
 import { departure, formerHome } from './former-homes.ts'
 import { generations } from './generations.ts'
 import { admittedOf, sitesByName } from './mesh-index.ts'
@@ -75,6 +76,7 @@ import { meshPins } from './mesh-pins.ts'
 import { projects } from './access/projects.ts'
 import { recoveryKey, successor } from './access/recovery-key.ts'
 import { rights } from './access/rights.ts'
+import { escrow } from './site-setup.ts'
 import { dropped, spareFields, spares } from './spares.ts'
 
 export const addresses = list(text(256), 16)
@@ -233,6 +235,7 @@ const stateShape = record({
       overdrawsUntilMs: since(QUIET, optional(wallMs)),
       givenUp: since(FLEETS, optional(record(givenUpFields))),
       limits,
+      escrow: since(PROTECTED_SITES, optional(escrow)),
     }),
     SITES_MAX,
   ),
@@ -301,6 +304,8 @@ const stateShape = record({
   armings: since(SITE_FAILOVER, optional(dictionary(meshArming, 2 ** 20))),
   /** Why each barred VM may not start, also after its deletion (bars.ts). */
   bars: since(SAFE_DEFAULTS, optional(dictionary(barText, BARRED_VMS_MAX))),
+  estates: since(PROTECTED_SITES, optional(estates)),
+  leftBehind: since(PROTECTED_SITES, optional(leftBehind)),
 })
 
 type Fields = Of<typeof stateShape>

@@ -2,10 +2,11 @@
  * The ingress of a network, as the mesh's log stores it. A host is an entry (an ingress host) as long as it has a
  * published port, a laptop, or the route from its LAN.
  */
-import { name, type PeerId, vmId } from '../../protocols/ids.ts'
+import { PROTECTED_SITES } from '../../protocols/features.ts'
+import { name, type PeerId, siteId, vmId } from '../../protocols/ids.ts'
 import { ENTRY_HOSTS_MAX, LAPTOPS_MAX, PUBLISHED_PORTS_MAX } from '../../protocols/limits.ts'
 import { ipv4, portNumber, serial } from '../../protocols/networks.ts'
-import { dictionary, list, matching, type Of, oneOf, optional, record } from '../../protocols/shape.ts'
+import { dictionary, list, matching, type Of, oneOf, optional, record, since } from '../../protocols/shape.ts'
 
 export const WIREGUARD_KEY = /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/
 
@@ -13,7 +14,14 @@ export const heldFields = { address: ipv4, serial }
 export type Held = { address: string; serial: number }
 export const hostPortFields = { protocol: oneOf('tcp', 'udp'), port: portNumber }
 /** A published port. `name` is the name of the target service or, with `vm`, the VM's name when the port was published. */
-export const entryPort = record({ ...hostPortFields, name, vm: optional(vmId), targetPort: portNumber })
+export const entryPort = record({
+  ...hostPortFields,
+  name,
+  vm: optional(vmId),
+  targetPort: portNumber,
+  /** The lost site in whose place `site recover` has opened the port. */
+  standsFor: since(PROTECTED_SITES, optional(siteId)),
+})
 export type EntryPort = Of<typeof entryPort>
 export const laptop = record({ name, key: matching(WIREGUARD_KEY, 'a WireGuard key'), ...heldFields })
 

@@ -26,7 +26,7 @@ import {
   subnet,
 } from '../../protocols/networks.ts'
 import { dictionary, integer, list, type Of, optional, record, since, text } from '../../protocols/shape.ts'
-import { entries } from './network-entries.ts'
+import { entries, type Held } from './network-entries.ts'
 import { generation, generationOf, type Recovering } from './recovery.ts'
 import { FLEETS, OWNED_FACTS } from '../../protocols/features.ts'
 
@@ -123,6 +123,12 @@ export function spareBlocks(mesh: Mesh, network: MeshNetwork): number {
 
 export const blockOf = (network: MeshNetwork, address: string): number =>
   Math.floor((numberOf(address) - rangeOf(network.subnet).first) / network.blockSize)
+
+/** Frees the address of an ingress host or a laptop for the pool that has issued it. */
+export function giveBack(network: MeshNetwork, held: Held): void {
+  if (network.blocks[blockOf(network, held.address)] !== undefined)
+    network.returned[held.address] = Math.max(held.serial, network.returned[held.address] ?? 0)
+}
 
 export const blocksOf = ({ blocks }: MeshNetwork, poolId: string): number[] =>
   Object.keys(blocks)

@@ -76,7 +76,7 @@ import { sleepRecord } from './sleep.ts'
 import { pool } from './networks.ts'
 import { projects } from './access/projects.ts'
 import { siteFleets } from './fleets/site-fleets.ts'
-import { owner, restoreState } from './site-setup.ts'
+import { escrow, owner, restoreState } from './site-setup.ts'
 import { volumeRecord } from './volume-record.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
@@ -290,6 +290,7 @@ const stateShape = record({
    */
   withdrawn: since(OWNED_FACTS, optional(list(ulid, WITHDRAWALS_KEPT))),
   owner: since(PROTECTED_SITES, optional(owner)),
+  escrow: since(PROTECTED_SITES, optional(escrow)),
   restore: since(PROTECTED_SITES, optional(restoreState)),
   /** The VMs and the volumes that can be undeleted, the oldest first. */
   deletedVms: since(PROTECTED_SITES, optional(list(deletedVmShape, DELETED_MAX))),

@@ -76,6 +76,7 @@ const AROUND: ReadonlySet<string> = new Set([
   'image.export',
   'backup.create',
   'owner-key.set',
+  'escrow.set',
   'peer.bundle',
   'token.create',
   'token.create-spare',

@@ -243,7 +243,7 @@ export const ON_A_LOST_VM: readonly Row[] = [
     4,
     (d) =>
       d.shops.cluster.hostsOf(d.vm.site).every((host) => d.shops.away.has(host)) &&
-      `site recover ${d.vm.site} --to ${d.at.terms.site} --force --yes ${maybe(d, '--recover-mesh')} ${maybe(d, '--early', 0.5)}`,
+      `site recover ${d.vm.site} --to ${d.at.terms.site} --force --yes ${maybe(d, '--recover-mesh')} ${maybe(d, '--publish-ports')} ${maybe(d, '--early', 0.5)}`,
   ],
 ]
 
@@ -389,6 +389,13 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'site release',
     'site confirm',
     'vm delete journal --yes',
+  ],
+  [
+    'vm create notary --image base',
+    'vm protect notary --replica harbour',
+    'site protect --share-secrets',
+    'vm delete notary --yes',
+    'site protect --no-share-secrets',
   ],
   ['owner-key create --yes', 'owner-key set --site hill --yes'],
   ['backup verify /nas --plain', 'site protect --every 40s', 'site protect --off --yes'],

@@ -106,6 +106,8 @@ export async function loseHomelab(chain: Chain): Promise<void> {
         ({ kind, title }) =>
           kind !== 'late-replica' || !thirds.some((third) => title.includes(` at ${third} `)),
       )
+      // The files of a folder and a device cannot follow a recovery, and `status` has to say so.
+      .filter(({ kind, title }) => kind !== 'left-behind' || /\b(port|route|laptop|alerts)\b/.test(title))
       .map(({ kind }) => kind)
       .filter((kind) => !before.includes(kind))
     if (kinds.length > 0) flag('no way out', site, `status still reports ${kinds.join(', ')}`)

@@ -47,6 +47,17 @@ longSerial("a shop's free volume comes back from the office's backup", async (t)
   t.true(reached.includes('backup.restore-volume'))
 })
 
+longSerial('a site shares its secrets with the holder of its replicas', async (t) => {
+  const script = readScript(`
+20 office-1$ godwit vm create notary --image base
+25 office-1$ godwit vm protect notary --replica harbour
+30 office-1$ godwit site protect --share-secrets
+`)
+  const { findings, reached } = await runHere(CHAIN, { ...JOB, script }, 1)
+  t.deepEqual(findings.map(printFinding), [])
+  t.true(reached.includes('escrow.set'))
+})
+
 /**
  * Returns a script in which a shop's line goes down while a guest that has started early boots. The images are so small
  * that this moment lasts for one round trip, so a run without the fault finds it first.

@@ -82,6 +82,8 @@ const FROM_ANYWHERE: Questions = {
   'owner-key.set': [{ key: 'A'.repeat(43), dryRun: true }, 'ok'],
   'site.protect': [{ changes: {}, dryRun: true }, 'ok'],
   'backup.coverage': [{}, 'ok'],
+  'escrow.show': [{}, 'ok'],
+  'escrow.set': [{ sites: [] }, 'ok'],
   'policy.show': [{}, 'ok'],
   'policy.apply': [{ policy: {}, dryRun: true }, 'ok'],
   'policy.rollback': [{ version: 9 }, 'NOT_FOUND'],

@@ -122,6 +122,8 @@ function questions(
       params: { path: join(path, 'missing'), owner: '0'.repeat(16) },
       refused: ['BACKUP_PLACE'],
     },
+    'escrow.show': { params: {}, refused: ['FEATURE_OFF'] },
+    'escrow.set': { params: { sites: [] }, refused: ['FEATURE_OFF'] },
     'owner-key.show': { params: {}, refused: ['FEATURE_OFF'] },
     'owner-key.set': { params: { key: 'A'.repeat(43) }, refused: ['FEATURE_OFF'] },
     'setup.plan': { params: { path }, refused: ['FEATURE_OFF'] },

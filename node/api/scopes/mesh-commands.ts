@@ -47,6 +47,9 @@ const taking: Row<MeshCommand> = (mesh, command, { wallMs }) => {
 export const OF_LIMITED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & { kind: K }> } = {
   'peer-update': own,
   'peer-sleep': own,
+  'peer-will': own,
+  'laptops-inherit': own,
+  'laptops-disinherit': own,
   presented: own,
   'image-damaged': own,
   // `admit` and `operator-admit` use a token, whose rights were checked when it was created.
@@ -70,6 +73,8 @@ export const OF_LIMITED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand
   'peer-drain': ofPeer,
   'peer-remove': (mesh, command, asker) =>
     command.stolenMs === undefined ? ofPeer(mesh, command, asker) : operator(undefined),
+  'site-escrow': (_, { site }) => ({ role: 'admin', at: site }),
+  'assets-left': ofSite,
   'site-overdraw': ofSite,
   'site-give-up': ofSite,
   'site-generation': ofSite,

@@ -82,7 +82,7 @@ const meshAdmins = rules('the whole mesh; for admins', { isForAdmins: true })
 
 const everyPeer = rules('nothing: every peer needs it, or the gossip has it', { free: relation.always })
 const trying = rules('nothing: it tells whether something could be done', { free: relation.always })
-const toSpare = rules('nothing: only a spare of their site can open the answer', { free: relation.always })
+const toSpare = rules('nothing: only a new host of their site can open the answer', { free: relation.always })
 const reading = rules('the site that is asked, which needs no signature for it', UNSIGNED)
 const ofData = rules("the VM's site, or a relation to the VM")
 const storing = rules("the VM's site, at a trusted one; else the site that is asked")
@@ -258,7 +258,7 @@ export const RULES: readonly Rule[] = [
   atSite(['image.remove'], [mesh.thisSite, image.removed]),
 
   wholeSite(['site.protect'], [mesh.site, siteRule]),
-  wholeSite(['backup.coverage'], [mesh.allProjects, mesh.site]),
+  wholeSite(['backup.coverage', 'escrow.show'], [mesh.allProjects, mesh.site]),
   wholeSite(['peer.label', 'peer.drained'], [mesh.allProjects, mesh.peer]),
   wholeSite(['peer.sleep'], [without('step'), mesh.allProjects, mesh.peer]),
   wholeSite(
@@ -315,6 +315,7 @@ export const RULES: readonly Rule[] = [
     ['owner-key.set', 'setup.restore', 'setup.restore-vm', 'site.confirm', 'site.release'],
     [mesh.wholeMesh],
   ),
+  meshAdmins(['escrow.set'], [mesh.wholeMesh]),
   meshAdmins(['site.recover.mesh'], [mesh.wholeMesh], { signed: SIGNED['site.recover.mesh'] }),
   meshAdmins(['site.witness'], [mesh.wholeMesh], { signed: SIGNED['site.witness'] }),
 

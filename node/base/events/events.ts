@@ -460,6 +460,10 @@ export const EVENTS = {
     'info',
     ({ fingerprint, site }) => `site ${site} seals its secrets in backups for the owner's key ${fingerprint}`,
   ),
+  'escrow-set': ofSetup<{ sites: string }>(
+    'info',
+    ({ site, sites }) => `site ${site} shares its secrets with ${sites || 'no other site'}`,
+  ),
   'site-restored': ofSetup<{ place: string }>(
     'info',
     ({ place, site }) => `site ${site} was restored from ${place}`,

@@ -1,13 +1,22 @@
 /** Says what is lost when a spare machine replaces a host. */
 import { listed } from '../../base/text.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { describeAssets } from '../../rpc/asset-text.ts'
 import { localTime } from '../input/times.ts'
 import { humanDuration } from '../output/human.ts'
 
 type Plan = Answer<'token.create-spare'>
 
+const NEEDS: Readonly<Record<string, string>> = {
+  folder: "; the container comes back only if the spare's configuration has a folder of that name",
+  device: "; the VM comes back only if the spare's configuration has a device of that name",
+  laptop: '; it needs a new file',
+  alerts: "; add them to the spare's configuration",
+}
+
 export function explainSpare(plan: Plan): string[] {
   const { hasNoLog, host, isAlone, isRemoved, site, vms, volumes, witnessOf } = plan
+  const { escrow = [], inherited = [], left = [] } = plan
   const lines = vms.map((vm) => fateOf(site, vm))
   if (hasNoLog)
     lines.push(
@@ -16,12 +25,15 @@ export function explainSpare(plan: Plan): string[] {
   else if (vms.length === 0) lines.push(`${host} has no VMs`)
   if (vms.length > 0)
     lines.push(`snapshots that only ${host} has do not come back, and neither do the files in its folders`)
+  if (inherited.length > 0) lines.push(`the spare gets ${describeAssets(inherited)}`)
+  for (const asset of left) lines.push(`left behind: ${describeAssets([asset])}${NEEDS[asset.kind] ?? ''}`)
   if (witnessOf) lines.push(`the spare becomes the witness of ${listed(witnessOf)}, as ${host} was`)
   if (volumes.length > 0)
     lines.push(
       `these free volumes of ${host} are lost${isAlone ? '' : ', unless another host has its copy by now'}: ${listed(volumes)}`,
     )
-  if (isAlone && vms.length > 0)
+  if (escrow.length > 0) lines.push(`the spare gets the secrets of ${site} from ${listed(escrow)}`)
+  else if (isAlone && vms.length > 0)
     lines.push(
       'a VM with secrets starts if its fleet has its escrow at this site; else after godwit apply, or vm seal',
     )

@@ -4,7 +4,7 @@ import { createReadStream } from 'node:fs'
 import { resolve } from 'node:path'
 import { text as readText } from 'node:stream/consumers'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { SECRET_BYTES_MAX } from '../../../protocols/limits.ts'
+import { ESCROW_HOSTS, SECRET_BYTES_MAX } from '../../../protocols/limits.ts'
 import { runProgram } from '../../base/program.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { seal, type SecretValues, whyTooLong } from '../../vm/user-data/envelope.ts'
@@ -24,12 +24,6 @@ type Recipient = {
   readonly project?: string | undefined
   readonly escrow?: string | undefined
 }
-
-/**
- * Secrets are also encrypted for two hosts of another site (the escrow site), which can pass them on to a spare host.
- * There are two because one may be down when the spare host starts.
- */
-const ESCROW_HOSTS = 2
 
 type Order = Recipient & {
   /** If user data is given, only the secrets that it refers to are read. Otherwise all secrets are read. */

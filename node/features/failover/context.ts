@@ -8,6 +8,7 @@
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfBackups } from '../backups/context.ts'
 import type { Context as OfEarlyStarts } from '../early-starts/context.ts'
+import type { Context as OfEstates } from '../estates/context.ts'
 import type { Context as OfImages } from '../images/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
 import type { Context as OfMoves } from '../moves/context.ts'
@@ -18,6 +19,7 @@ import type { Pairs } from './roles.ts'
 
 export type Context = OfBackups &
   OfEarlyStarts &
+  OfEstates &
   OfImages &
   OfMesh &
   OfMoves &

@@ -21,6 +21,7 @@ import { findLostVolumes } from '../volumes/views.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
 import { droppedVms } from './problems/dropped-vms.ts'
 import { findSharedPorts } from './problems/ingress-rows.ts'
+import { findLeftBehind } from './problems/left-behind.ts'
 import { findMissedRules } from './problems/missed-rules.ts'
 import { findOverdueTakeovers } from './problems/overdue-takeovers.ts'
 import { type Known, problemsOf } from './problems/problems.ts'
@@ -69,7 +70,8 @@ function* collectFacts(context: Context): Routine<Known> {
   const overdueTakeovers = findOverdueTakeovers(context.agreement.mesh.state, known, (vm) =>
     context.points.nameOf(vm),
   )
-  return yield* addRemedyFacts(context, { ...known, sharedPorts, overdueTakeovers })
+  const leftBehind = findLeftBehind(context.agreement.mesh.state, known, (site) => storedLogOf(context, site))
+  return yield* addRemedyFacts(context, { ...known, sharedPorts, overdueTakeovers, leftBehind })
 }
 
 const knownTo = (context: Context, status: Known['status'], breaches: readonly Breach[]): Known => ({

@@ -8,11 +8,13 @@ import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
+import type { Asset } from '../../state/estate-records.ts'
 import { homeOf, type MeshState } from '../../state/mesh.ts'
 import { absencesOf, renamed, returningVms, wayBackTo } from '../../state/returning-vms.ts'
 import { isLimited } from '../../state/access/site-rights.ts'
 import { hasReplicaAt } from '../../state/turned-rule.ts'
 import { movesHome } from '../../toolkit/arriving-vms.ts'
+import { assetsOfVm, recordLeft } from '../../toolkit/assets.ts'
 import { askSite, findSite, type Site, SITES_AT_ONCE } from '../../toolkit/ask-site.ts'
 import { catchUp, changeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findTarget } from '../../toolkit/lookup.ts'
@@ -63,6 +65,7 @@ export const SITE_MOVES = {
     )
     const clears = heldVms(mesh.state, site.id).map((id) => mesh.state.moves[id]?.name ?? id)
     if (clears.length > 0) yield* changeMesh(context, { kind: 'site-return', site: site.id }, dryRun)
+    if (!dryRun) yield* recordLeft(context, site.id, site.id, lostFolders(mesh.state, site.id))
     const moves = { ...terms, to: site.name, returns: true } as const
     return yield* start(context, { site: site.name, vms: found.flat(), clears }, moves, dryRun)
   },
@@ -125,6 +128,14 @@ function renamesOf(
   const names = new Map([...earlier, ...leaving.map(({ name }, at) => [name, free[at] ?? name] as const)])
   return Object.fromEntries([...names].filter(([was, now]) => was !== now))
 }
+
+/** Returns the folders of the returning containers whose old host is gone. */
+const lostFolders = (mesh: MeshState, site: string): Asset[] =>
+  returningVms(mesh, site).flatMap(({ id }) => {
+    const move = mesh.moves[id]
+    const isHostThere = (wayBackTo(mesh, id, site)?.host ?? '') in mesh.peers
+    return isHostThere || !move?.spec ? [] : assetsOfVm(id, move).filter(({ kind }) => kind === 'folder')
+  })
 
 /** Returns the VMs whose replicas do not go to a limited site until `site return` (turned-rule.ts). */
 function heldVms(mesh: MeshState, site: string): string[] {

@@ -7,6 +7,7 @@ import { refuse } from '../../../protocols/outcome.ts'
 import { type Routine, suspend, waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { projectOf } from '../../state/access/projects.ts'
+import { namesSigners } from '../../state/access/signers.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { atHost } from '../../toolkit/forwarding.ts'
@@ -28,8 +29,10 @@ export const VM_SECRETS = {
 
   *'secrets.hand-over'({ agreement: { mesh }, config, secrets }, { params: { envelope, host } }) {
     const { site = '', spareFrom } = mesh.state.peers[host] ?? {}
-    const isDue =
-      spareFrom === config.identity.site && mesh.state.sites[site]?.name === audienceOf(envelope).site
+    const { escrow = [], name } = mesh.state.sites[site] ?? {}
+    // Only a site with signers knows which of the peers that the mesh lists for it are its own.
+    const keepers = [spareFrom, ...(namesSigners(mesh.state, site) ? [] : escrow)]
+    const isDue = keepers.includes(config.identity.site) && name === audienceOf(envelope).site
     if (!isDue) return {}
     return { envelope: yield* suspend<string | undefined>((resume) => secrets.add(envelope, host, resume)) }
   },

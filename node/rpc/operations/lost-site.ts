@@ -1,6 +1,7 @@
 /** `site recover` (operations.ts), and what peers ask each other for it (peer-questions.ts). */
 import { z } from 'zod'
 import { SITE_VMS_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { assetViews } from './estates.ts'
 import { pointView } from './points.ts'
 import { early, flag, job, named, remoteBytes, type Rows, startsJob, typedName, VM_ID } from './row.ts'
 import { bridgeMap } from './vms.ts'
@@ -50,6 +51,7 @@ const planView = z.object({
   missing: z
     .array(z.string())
     .describe('peers of other sites that did not answer, and may hold newer points'),
+  left: assetViews.describe('what does not follow the VMs; the ports do with `publishPorts`'),
 })
 export type RecoveryPlan = z.infer<typeof planView>
 
@@ -72,7 +74,11 @@ export const LOST_SITE = {
     askers: 'mesh',
   },
   'site.recover': {
-    params: order.extend({ force: flag, early }),
+    params: order.extend({
+      force: flag,
+      early,
+      publishPorts: z.literal(true).optional().describe("open the site's published ports at `to`"),
+    }),
     ...startsJob,
     askers: 'mesh',
     shownBy: 'godwit job list --filter subject=',

@@ -43,7 +43,7 @@ export const SECRET_QUESTIONS = {
   'secrets.share': { ...addsRecipient, askers: 'site' },
   /**
    * Asks a host of the site that keeps sealed secrets in escrow to add a spare host to their recipients. It does so
-   * only if its site has made the spare's token.
+   * only if its site has made the spare's token, or is in the escrow of the spare's site.
    */
   'secrets.hand-over': { ...addsRecipient, askers: 'mesh' },
   /** Fails unless this host can open the secrets of a VM that is to move here. */

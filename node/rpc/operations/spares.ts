@@ -4,6 +4,7 @@
  */
 import { z } from 'zod'
 import { DROPPED_VMS_MAX, LABELS_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
+import { assetViews } from './estates.ts'
 import { createdToken, early, flag, named, remoteBytes, type Rows, sponsor, VM_ID } from './row.ts'
 
 const DAY_MS = 86_400_000
@@ -42,6 +43,9 @@ export const SPARE_OPERATIONS = {
       isAlone: z.boolean().describe('no other host of its site can open its secrets'),
       hasNoLog: z.boolean().optional().describe("no peer has its site's log, so its VMs come back as forks"),
       witnessOf: z.array(z.string()).optional().describe('the sites whose witness the spare becomes'),
+      inherited: assetViews.describe('the ports, routes and laptops that the spare gets'),
+      left: assetViews.describe('what does not follow to the spare'),
+      escrow: z.array(z.string()).optional().describe('the sites that pass its secrets to the spare'),
       isRemoved: z.boolean().optional().describe('the host has been removed from the mesh'),
     }),
     kind: 'token-created',
@@ -78,6 +82,7 @@ export const SPARE_QUESTIONS = {
             fleet: word.optional(),
             hasCopies: z.boolean(),
             hasBackups: z.boolean(),
+            assets: assetViews,
           }),
         )
         .max(SITE_VMS_MAX),

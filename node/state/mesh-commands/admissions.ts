@@ -2,6 +2,7 @@
 import {
   ENDED_TOKENS,
   OPERATORS,
+  PROTECTED_SITES,
   REPEATED_JOINS,
   SITE_RIGHTS,
   UNATTENDED,
@@ -36,6 +37,7 @@ import { ISSUER, itself, OPERATOR } from '../access/proposers.ts'
 import { rights } from '../access/rights.ts'
 import { foundsLimited, limitsOfNewSite } from '../access/site-rights.ts'
 import { sponsorOf } from '../access/sponsors.ts'
+import { endEstate, inherit, park } from '../estates.ts'
 import { removedSiteOf } from '../site-removal.ts'
 import { dropped, spareFields } from '../spares.ts'
 import { remove } from './peers.ts'
@@ -266,17 +268,27 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
     if (!hasRoomForSpare(state)) return failed(tooMany('spares'))
     const spare = { id: token.id, host: site.founder, labels: {}, vms: 0, anew: [], peer, isPlain: true }
     state.spares = { ...state.spares, [token.id]: spare }
+    inherit(state, predecessorOf(state, site.id, peerName), peer, command.nowMs)
   }
   const siteOfPeer = site?.id ?? newSite
   token.state = 'used'
   token.usedBy = peer
   if (state.removed !== undefined) delete state.removed[peer]
+  endEstate(state, peer)
   const origin = level >= SITE_RIGHTS && originOf(command, token, level)
   const admitted = { id: peer, name: peerName, site: siteOfPeer, addresses: command.addresses, ...origin }
   state.peers = including(state.peers, admitted)
   const founder = foundsGroup(state, admitted)
   if (founder && level >= REPEATED_JOINS) token.founds = true
   return ok({ site: siteOfPeer, founder, mesh: state.mesh })
+}
+
+/** Returns the host whose heir the first host of an emptied site is: its namesake, or else the last one that left an estate. */
+function predecessorOf({ estates, removed = {} }: MeshState, site: string, peerName: string): string {
+  const former = Object.values(removed)
+    .filter((each) => each.site === site && estates?.[each.id] !== undefined)
+    .toSorted((a, b) => b.atMs - a.atMs || (a.id < b.id ? -1 : 1))
+  return (former.find((each) => each.name === peerName) ?? former[0])?.id ?? ''
 }
 
 const originOf = ({ deputy: via, nowMs }: Admit, token: Token, level: number) => ({
@@ -304,13 +316,16 @@ function admitSpare(state: MeshState, command: Admit, token: Token, level: numbe
     return failed({ code: 'TOKEN_REFUSED', why: 'revoked' })
   if (hasPeer(state, host.site, (each) => each.name === peerName && each !== host))
     return failed({ code: 'NAME_TAKEN', what: 'peer', name: `${token.siteName}/${peerName}` })
+  if (level >= PROTECTED_SITES) park(state, host.id)
   if ('orphans' in host) Object.assign(host, { isReplaced: true, orphans: Math.max(host.orphans, spare.vms) })
   else remove(state, host.id, { atMs, orphans: spare.vms, by: issuer.id, isReplaced: true }, level)
   for (const each of Object.values(state.tokens))
     if (each.issuer === host.id && each.state === 'open') each.state = 'revoked'
   Object.assign(token, { state: 'used', usedBy: id })
   spare.peer = id
+  inherit(state, host.id, id, atMs)
   delete state.removed?.[id]
+  endEstate(state, id)
   const origin = { ...originOf(command, token, level), spareFrom: issuer.site }
   state.peers = including(state.peers, { id, name: peerName, site: host.site, addresses: at, ...origin })
   return ok({ site: host.site, founder: false, mesh: state.mesh })

@@ -20,7 +20,6 @@ import type { MeshState } from '../mesh.ts'
 import {
   entriesOf,
   entryPort,
-  type Held,
   heldFields,
   hostPortFields,
   isPort,
@@ -28,7 +27,7 @@ import {
   laptopsOf,
   portsOf,
 } from '../network-entries.ts'
-import { blockOf, type MeshNetwork, networksOf } from '../networks.ts'
+import { giveBack, type MeshNetwork, networksOf } from '../networks.ts'
 import { OPERATOR } from '../access/proposers.ts'
 
 const OF_OPERATOR = { level: NETWORKS, by: OPERATOR, uncommitted: 'applied' } as const
@@ -79,7 +78,7 @@ export const NETWORK_ACCESS = {
           entry.laptops.all = entry.laptops.all.filter((each) => each.name !== way.name)
           if (entry.laptops.all.length === 0) delete entry.laptops
         }
-        if (!entry.lan && !entry.laptops && entry.ports.length === 0) closeEntry(network, host)
+        closeIfUnused(network, host)
       }),
   }),
 
@@ -156,9 +155,9 @@ export function closeEntry(network: MeshNetwork, host: PeerId): void {
   delete network.entries?.[host]
 }
 
-function giveBack(network: MeshNetwork, { address, serial }: Held): void {
-  if (network.blocks[blockOf(network, address)] !== undefined)
-    network.returned[address] = Math.max(serial, network.returned[address] ?? 0)
+export function closeIfUnused(network: MeshNetwork, host: PeerId): void {
+  const entry = network.entries?.[host]
+  if (entry && !entry.lan && !entry.laptops && entry.ports.length === 0) closeEntry(network, host)
 }
 
 const full = (network: MeshNetwork, what: string, max: number): Failure => ({

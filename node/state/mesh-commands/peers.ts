@@ -33,6 +33,7 @@ import {
   sleep,
 } from '../mesh.ts'
 import { itself, OPERATOR } from '../access/proposers.ts'
+import { endEstate, endUnclaimed, park } from '../estates.ts'
 import { networksOf } from '../networks.ts'
 import { isKeyOf, noteDeparture, sponsorOf, withAdmitted } from '../access/sponsors.ts'
 import { closeEntry } from './network-access.ts'
@@ -158,6 +159,9 @@ export const PEERS = {
       const ended = stolenMs === undefined ? new Set([id]) : withAdmitted(state, id, stolenMs, level)
       // The requesting peer is not removed along with the stolen peer, so the mesh keeps at least one peer.
       if (by !== id) ended.delete(by ?? '')
+      // Only a removal by force leaves an estate, because a host that leaves in order has no heir.
+      if (idle && peer !== undefined) endEstate(state, id)
+      else if (level >= PROTECTED_SITES) park(state, id)
       for (const each of ended)
         remove(
           state,
@@ -227,6 +231,7 @@ export const PEERS = {
       if (level >= PROTECTED_SITES && lostSite !== undefined)
         for (const host of lost) state.removed = { ...state.removed, [host.id]: { ...host, lostSite } }
       state.sites = without(state.sites, command.site)
+      endUnclaimed(state)
       if (level >= TRANSITIONS) cancelMovesFrom(state, command.site)
       // The generation of the site's group can be forgotten, because a host that brings the site back registers it
       // again.
@@ -251,4 +256,5 @@ export function remove(
   const removed = Object.values(state.removed ?? {}).toSorted((a, b) => b.atMs - a.atMs)
   state.removed = Object.fromEntries(removed.slice(0, REMOVED_MAX - 1).map((each) => [each.id, each]))
   state.removed[id] = { id, name: peer.name, site: peer.site, ...terms }
+  endUnclaimed(state)
 }

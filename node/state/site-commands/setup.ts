@@ -1,10 +1,10 @@
-/** The commands for the owner's key of a site, and for the state of its restore (../site-setup.ts). */
+/** The commands for the owner's key and the escrow of a site, and for the state of its restore (../site-setup.ts). */
 import { PROTECTED_SITES } from '../../../protocols/features.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { boolean, optional } from '../../../protocols/shape.ts'
 import { OPERATOR } from '../access/proposers.ts'
 import { siteRow } from '../commands.ts'
-import { owner, restoreState } from '../site-setup.ts'
+import { escrow, owner, restoreState } from '../site-setup.ts'
 
 const OF_OPERATOR = { level: PROTECTED_SITES, by: OPERATOR, uncommitted: 'applied' } as const
 
@@ -16,6 +16,11 @@ export const SETUP_COMMANDS = {
       if (command.isFirst !== true || state.owner === undefined) state.owner = command.owner
       return ok(undefined)
     },
+  }),
+
+  'site-share': siteRow({ escrow })({
+    ...OF_OPERATOR,
+    apply: (state, command) => ok(void (state.escrow = command.escrow)),
   }),
 
   'site-restore': siteRow({ restore: optional(restoreState) })({

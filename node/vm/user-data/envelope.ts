@@ -90,6 +90,28 @@ export function sealedAlsoFor(
   )
 }
 
+/** A copy has this mark in place of its first wrapped key. A reader skips it as it skips the keys of other hosts. */
+const COPY = 'copy'
+
+/**
+ * Returns an envelope with the same values for the hosts of another site, or undefined if `own` cannot open it. The copy
+ * is marked, so that it is not taken for one that an operator has sealed with values of its own.
+ */
+export function copiedFor(
+  envelope: string,
+  own: Uint8Array,
+  to: { readonly site: string; readonly hosts: readonly Uint8Array[] },
+  newKey: NewKey,
+): string | undefined {
+  const values = unseal(envelope, own)
+  if (values === undefined) return undefined
+  const audience = { ...audienceOf(envelope), site: to.site }
+  const { body, head, wrapped } = partsOf(seal(values, audience, to.hosts, newKey))
+  return [head, body, COPY, ...wrapped.slice(0, SEALED_HOSTS_MAX - 1)].join(':')
+}
+
+export const isCopy = (envelope: string): boolean => partsOf(envelope).wrapped.includes(COPY)
+
 /**
  * Returns why user data in its stored form is too long, or undefined. The length includes space for the keys of hosts
  * that are added later.

@@ -43,8 +43,8 @@ export function names(
   { kind, level, next, text, title, vms = [] }: ProblemView,
   { address, host, record, site }: Pick<Vm, 'address' | 'site'> & { host: { terms: Named }; record: Named },
 ): boolean {
-  // These two kinds of `status` message report a past event, not a current problem.
-  if (kind === 'taken-over' || kind === 'recovered-site') return false
+  // These kinds of `status` message report a past event, not a current problem.
+  if (['taken-over', 'recovered-site', 'left-behind'].includes(kind)) return false
   const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next, ...vms]
   if (words.includes(address) || title.includes(`${record.name} at ${site}`)) return true
   // The `status` message `unproven-vm` gives the fleet with its site, and the VM by its name alone. The two names

@@ -5,6 +5,7 @@ import { STEPS } from './steps/all.ts'
 /** The subjects that have no disks. The name of an operation begins with its subject, as `token.create` does. */
 const WITHOUT_DISKS = [
   'alert',
+  'escrow',
   'network',
   'operator',
   'owner-key',

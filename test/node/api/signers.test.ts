@@ -27,13 +27,14 @@ import { Mesh } from '../mesh.ts'
 /** By the reason why they have no row in GUARDED. */
 const OPEN_COMMANDS = {
   'a peer or site speaks of itself':
-    'found peer-update peer-sleep presented blocks-grant blocks-report address-return queue-take queue-end',
+    'found peer-update peer-will laptops-inherit laptops-disinherit site-escrow peer-sleep presented blocks-grant blocks-report address-return queue-take queue-end',
   "only the VM's home, or the destination that it has named, may":
     'move-take move-cancel vm-deleted vm-withhold vm-ties vm-bar',
   "only the VM's home may arm it, and a disarming takes nothing": 'lease-arm lease-disarm',
   'the site ignores it, unless its own log agrees': 'move-intend move-wish',
   'operators at other machines need signatures': 'operator-admit operator-remove operator-set',
-  'it gives no more than a view': 'viewer-token-create viewer-token-revoke token-revoke spare-end',
+  'it gives no more than a view':
+    'viewer-token-create viewer-token-revoke token-revoke spare-end assets-left',
   'a site that gets a role still needs signatures': 'site-grant',
   'a host with signers obeys only a key that is one of them': 'recovery-key',
   'it lets a site receive replicas, which needs no signature': 'site-return',

@@ -6,10 +6,11 @@ import type {
   RecoveryResult,
   VmRecovery,
 } from '../../../rpc/operations/lost-site.ts'
+import { describeAssets } from '../../../rpc/asset-text.ts'
 import { hopelessVms } from '../../../features/failover/lost-site/hopeless-vms.ts'
 import type { JobView } from '../../../rpc/views.ts'
 import { below, type Command } from '../../command.ts'
-import { confirmed, asksOperator, DRY_RUN, noteAssumedForce } from '../../input/confirmation.ts'
+import { confirmed, asksOperator, DRY_RUN, isYes, noteAssumedForce } from '../../input/confirmation.ts'
 import { usage } from '../../failures.ts'
 import { humanDuration } from '../../output/human.ts'
 import { exitOf, follow } from '../../waits/job.ts'
@@ -48,6 +49,10 @@ export const SITE_RECOVER_COMMAND: Command = {
       summary: 'also recover the mesh if the site held its majority; needed in scripts and with --yes',
     },
     {
+      flags: '--publish-ports',
+      summary: "open the lost site's published ports at the new site, until its VMs return; --yes does not",
+    },
+    {
       flags: '--drill',
       summary: 'start copies without a network, check them, and delete them; the site may be up',
     },
@@ -83,13 +88,15 @@ async function recover(session: Session): Promise<number> {
   if (drill && force) usage('--drill takes nothing from the site, so it goes without --force')
   if (drill && session.has('recoverMesh')) usage('--drill changes nothing, so it goes without --recover-mesh')
   if (drill && session.has('early')) usage('--drill tests whole disks, so it goes without --early')
+  if (drill && session.has('publishPorts'))
+    usage('--drill changes nothing, so it goes without --publish-ports')
   const order = { name, to, drill, bridges: bridgesOf(session) }
   const plan = await withAdvice(session, planOnceLost(session, order), afterSiteRecover, name)
   // An operator's answer to the question counts as the flag.
   const recoversMesh =
     plan.first !== '' && (session.has('recoverMesh') || (plan.mesh !== undefined && asksOperator(session)))
   const mesh = recoversMesh ? plan.mesh : undefined
-  const notes = [...caveats(plan, drill), ...(mesh ? meshLines(plan, mesh) : [])]
+  const notes = [...leftLines(session, plan), ...caveats(plan, drill), ...(mesh ? meshLines(plan, mesh) : [])]
   if (!drill)
     hintAtEarly(
       session,
@@ -113,6 +120,7 @@ async function recover(session: Session): Promise<number> {
     !(await confirmed(session, 'site recover --force', questionOf(plan, count, mesh !== undefined)))
   )
     return 1
+  const ports = force && (await opensPorts(session, plan)) && { publishPorts: true }
   if (force && recoversMesh) {
     const { on } = await session.get('site.recover.mesh', { name, to })
     session.note(
@@ -123,7 +131,7 @@ async function recover(session: Session): Promise<number> {
       return endWithMeshOnly(session, plan)
     }
   }
-  const started = await session.get('site.recover', { ...order, force, ...earlyOf(session) })
+  const started = await session.get('site.recover', { ...order, force, ...ports, ...earlyOf(session) })
   if (session.has('detach')) return showStarted(session, started)
   let last: JobView | undefined
   try {
@@ -134,6 +142,24 @@ async function recover(session: Session): Promise<number> {
       await session.showItem('recovery-result', resultsOf(last))
   }
 }
+
+const portsOf = ({ left = [] }: RecoveryPlan) => left.filter(({ kind }) => kind === 'port')
+
+/** Whether the operator wants the ports at the new site, where other clients can reach them than at the lost one. */
+async function opensPorts(session: Session, plan: RecoveryPlan): Promise<boolean> {
+  if (portsOf(plan).length === 0) return false
+  const question = `Open ${describeAssets(portsOf(plan))} to the LAN of ${plan.to}, until the VMs return?`
+  return session.has('publishPorts') || (asksOperator(session) && isYes(session, question))
+}
+
+const leftLines = (session: Session, { left = [], to }: RecoveryPlan): string[] =>
+  left.map((asset) => {
+    const what = describeAssets([asset])
+    if (asset.kind !== 'port') return `left behind: ${what}`
+    return session.has('publishPorts')
+      ? `${to} opens ${what}`
+      : `left behind: ${what}; --publish-ports opens it at ${to}`
+  })
 
 /** Says why the recovery would fail, if it would, and returns its exit status. */
 function foreseeEnd(session: Session, plan: RecoveryPlan, recoversMesh: boolean): number {
@@ -209,7 +235,7 @@ function explained({ as, lostMs, name, point, start, state, to, why }: VmRecover
   if (state === 'impossible' || point === null) return `${name} cannot come back: ${why}`
   const how = `on ${to}${as === name ? '' : ` as ${as}`}${start ? '' : ', stopped'}`
   const known = lostMs ? `, ${isHeard ? 'about' : 'at most'} ${humanDuration(lostMs)}` : ''
-  return `${name} comes back ${how}, as it was at ${localTime(point.at)}; it loses all later writes${known}`
+  return `${name} comes back ${how}, as it was at ${localTime(point.at)}; it loses all later writes${known}${why && `; ${why}`}`
 }
 
 function caveats({ heardAt, isListed, missing, site }: RecoveryPlan, drill: boolean): string[] {

@@ -17,6 +17,7 @@ import type { Session } from '../../session.ts'
 import { VMS } from '../arguments.ts'
 import { openForBackups } from '../backup-access.ts'
 import { backupChangeOf, describeCovered, gapsIn, SITE_BACKUP_OPTIONS } from '../site-backups.ts'
+import { shareSecrets, SHARING_OPTIONS } from '../sites/shared-secrets.ts'
 import { setPing } from '../ping-flag.ts'
 import { checkKeep } from '../keep-flag.ts'
 import { confirmedRule, confirmedSiteRule } from '../../losses.ts'
@@ -104,6 +105,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
       'A VM opts out with vm protect.',
     options: [
       ...RULE_OPTIONS,
+      ...SHARING_OPTIONS,
       ...SITE_BACKUP_OPTIONS,
       { flags: '--site <name>', summary: 'another site than that of this peer', complete: 'site' },
     ],
@@ -112,6 +114,10 @@ export const PROTECT_COMMANDS: readonly Command[] = [
       [
         'site protect --replica hill --backup /mnt/nas/godwit --at 02:30 --keep 7d,4w',
         'replicas, and a backup each night',
+      ],
+      [
+        'site protect --replica hill --share-secrets',
+        'VMs with secrets, and laptops, come back from hill too',
       ],
       ['site protect --every 1h --keep 2d,30d', 'any hour of two days, and each day of a month'],
     ],
@@ -199,6 +205,7 @@ async function protectSite(session: Session): Promise<number> {
   noteCopy(session, 'the VMs that inherit it', before, after)
   noteRemains(session, `site ${after.site}`, after)
   if (addBackup !== undefined) await setPing(session, { path: addBackup.to, site })
+  await shareSecrets(session, site)
   await noteCoverage(session, site, addBackup?.to)
   if (Object.keys(typed).length > 0 || addBackup !== undefined) await warnOfMissedRule(session)
   return 0

@@ -25,6 +25,7 @@ import { whyBarred } from '../../../vm/barred.ts'
 import { freeNames } from '../../../vm/free-names.ts'
 import { inStartOrder } from '../../../vm/start-order.ts'
 import { specOf, writeSpec } from '../../../vm/spec/stored-spec.ts'
+import { assetsOfVm, lackedAt } from '../../../toolkit/assets.ts'
 import { showSites } from '../../mesh/show.ts'
 import { withBridges } from '../../../vm/spec/bridge-map.ts'
 import { learnAbilities } from '../../placement/host-abilities.ts'
@@ -295,6 +296,7 @@ function* planOf(
       return [{ ...NO_PLAN, id, name, start, state: 'impossible', why: describeFailure(replica.failure) }]
     }),
   ]
+  const steps = planned.filter(({ vm }) => vm.state === 'ready')
   const view = {
     site: order.site.name,
     to: config.identity.siteName,
@@ -304,12 +306,16 @@ function* planOf(
     ...(lostMesh?.recovery && { mesh: lostMesh.recovery }),
     vms,
     missing: [...remains.missing],
+    left: [
+      ...lackedAt(context.agreement.mesh.state, order.site.id, config.identity.site),
+      ...steps.flatMap(({ point, vm }) => assetsOfVm(vm.id, point)),
+    ],
   }
   const [refusal] = [
     ...planned.flatMap((step) => step.refusal ?? []),
     ...found.flatMap(({ replica }) => (replica.ok ? [] : replica.failure)),
   ]
-  return { view, steps: planned.filter(({ vm }) => vm.state === 'ready'), refusal, ...(first && { first }) }
+  return { view, steps, refusal, ...(first && { first }) }
 }
 
 /**

@@ -8,6 +8,8 @@
  * that lack it. If the lost site held the mesh's majority, the command first has that log recovered (mesh-log.ts).
  */
 import { printGeneration } from '../../../../protocols/epoch.ts'
+import { PROTECTED_SITES } from '../../../../protocols/features.ts'
+import type { PeerId } from '../../../../protocols/ids.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { Arming } from '../../../../protocols/pairs.ts'
 import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
@@ -29,6 +31,8 @@ import { claimMachine } from '../../../toolkit/machine-claims.ts'
 import { specOf } from '../../../vm/spec/stored-spec.ts'
 import { recoveredFrom } from '../../moves/host/former-home.ts'
 import { completeness, fetchForStart } from '../../early-starts/early-points.ts'
+import { recordLeft } from '../../../toolkit/assets.ts'
+import { openStandIns } from '../../estates/stand-ins.ts'
 import { findPoint } from '../../points/catalog.ts'
 import { describePoint, startedHere, untilStarted } from '../../points/point-jobs.ts'
 import { originOf } from '../../points/restore.ts'
@@ -54,7 +58,8 @@ export const SITE_RECOVERY = {
     const order = yield* atTarget(context, call)
     const { drill, site } = order
     refuseIf(lacksRole(context, 'site recover', 'operator', site.id))
-    const { early } = call.params
+    const { early, publishPorts } = call.params
+    if (publishPorts) refuseIf(agreement.mesh.lacks(PROTECTED_SITES))
     const plan = yield* planRecovery(context, order)
     refuseIf(plan.first)
     if (!drill && !call.params.force) refuse({ code: 'RECOVERY_UNSAFE', site: site.name, to: plan.view.to })
@@ -69,7 +74,9 @@ export const SITE_RECOVERY = {
     if (running !== undefined) return { job: running.id }
     if (drill) return yield* startJob(context, terms, (job) => drillSite(context, job, plan))
     yield* giveUpSite(context, site.id)
-    return yield* startJob(context, terms, (job) => recoverAll(context, job, { from: site.id, early }, plan))
+    const portsAt = publishPorts && (order.host ?? context.config.identity.peer)
+    const options = { from: site.id, early, portsAt }
+    return yield* startJob(context, terms, (job) => recoverAll(context, job, options, plan))
   },
 
   *'site.recover.mesh'(context, call) {
@@ -137,13 +144,27 @@ function* atTarget(
 
 type TakeOptions = Pick<Params<'recovery.take'>, 'early' | 'from'>
 
-function* recoverAll(context: Context, job: Job, terms: TakeOptions, plan: Plan): Routine<JobResult> {
+/** `portsAt` is the host that publishes the lost site's ports, if the operator has agreed to that. */
+function* recoverAll(
+  context: Context,
+  job: Job,
+  { portsAt, ...terms }: TakeOptions & { readonly portsAt: PeerId | undefined },
+  plan: Plan,
+): Routine<JobResult> {
   const report = new Report(context, job, plan)
+  // The VMs matter more than the record, so its failure ends the job only after they have started.
+  const recorded = yield* attempt(
+    recordLeft(context, terms.from, context.config.identity.site, plan.view.left ?? []),
+  )
   for (const step of plan.steps) {
     if (job.signal.aborted) break
     report.add(step.vm, yield* attempt(recoverVm(context, job, terms, step)))
   }
-  return report.conclude()
+  const opened =
+    portsAt && !job.signal.aborted && (yield* attempt(openStandIns(context, terms.from, portsAt)))
+  const result = report.conclude()
+  must(opened || recorded)
+  return result
 }
 
 /** Has a VM's new host recover the VM, and returns the VM's resulting state as text for the report. */

@@ -24,6 +24,7 @@ import { awaitJob } from '../../../toolkit/jobs/remote-job.ts'
 import { type Job, startJob } from '../../../toolkit/jobs/runner.ts'
 import { proposeMesh } from '../../../toolkit/logs.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
+import { recordLeft } from '../../../toolkit/assets.ts'
 import { findHolders, possibleHolders } from '../../mesh/log-holders.ts'
 import { CHECK_MS } from '../failover-site.ts'
 import { findDropped, type Joined } from './dropped-vms.ts'
@@ -131,6 +132,10 @@ function* replace(context: Context, job: Job, spare: Joined): Routine<{ vms: str
   const vms = must(yield* persist(context, job, () => findStranded(context, spare)))
   const labels = { name: spare.peer, set: spare.labels, remove: [], dryRun: false }
   must(yield* persist(context, job, () => askHere(context, 'peer.label', labels)))
+  // A VM whose device the spare lacks does not come back, which is a problem of its own.
+  const folders = vms.flatMap(({ assets = [] }) => assets).filter(({ kind }) => kind === 'folder')
+  const site = context.agreement.mesh.state.peers[spare.peer]?.site ?? ''
+  must(yield* persist(context, job, () => recordLeft(context, site, site, folders)))
   job.phase('starting')
   const faults = yield* parallel(vms, function* (vm) {
     const outcome = yield* persist(context, job, () => bringBack(context, job, spare, vm))

@@ -18,6 +18,7 @@ import { catchUp } from '../../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { specOf } from '../../../vm/spec/stored-spec.ts'
 import { standsFor } from '../../../vm/twins.ts'
+import { assetsOfVm } from '../../../toolkit/assets.ts'
 import { recoverWithout } from '../failover-site.ts'
 import { lacksMajority } from '../lost-site/removed-hosts.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -49,6 +50,7 @@ export const SPARE_SITE_LOG = {
           ...(fleet && { fleet }),
           hasCopies,
           hasBackups: backups.length > 0,
+          assets: assetsOfVm(vm.id, vm),
         }
       }),
       volumes: (state.volumes ?? []).flatMap((each) => (each.host === host ? each.name : [])),

@@ -2,12 +2,14 @@
  * Implements `token create --replaces`, which finds out what a spare could recover of a dead host, and makes the token
  * that admits the spare in that host's place.
  */
-import { SAFE_DEFAULTS } from '../../../../protocols/features.ts'
+import { PROTECTED_SITES, SAFE_DEFAULTS } from '../../../../protocols/features.ts'
 import { SITE_VMS_MAX } from '../../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import { attempt, parallel, type Routine } from '../../../base/routine.ts'
 import { listed } from '../../../base/text.ts'
 import type { Answer } from '../../../rpc/operations.ts'
+import type { Asset } from '../../../state/estate-records.ts'
+import { assetsOf, isInherited } from '../../../state/estates.ts'
 import { siteGroupOf } from '../../../state/genesis.ts'
 import { peersOfSite, replaceable } from '../../../state/mesh.ts'
 import { namesSigners } from '../../../state/access/signers.ts'
@@ -63,6 +65,7 @@ export const SPARE_TOKENS = {
       isAlone,
       ...(hasNoLog && { hasNoLog }),
       ...(host.removal && { isRemoved: true }),
+      ...estateOf(context, host, vms),
     }
     if (dryRun) return { ...plan, token: '', id: '', expiresAt: '' }
     if (!force) {
@@ -120,6 +123,17 @@ function checkReplaceable(context: Context, host: FoundHost): void {
       why: `site ${host.site} names signers, so no other site may admit a host to it, or fail its VMs over`,
       next: `godwit site recover ${host.site} --to SITE, or a token from another of its hosts`,
     })
+}
+
+function estateOf({ agreement }: Context, { id, siteId }: FoundHost, vms: Held['vms']) {
+  const { level, state } = agreement.mesh
+  const all = [...assetsOf(state, id), ...vms.flatMap(({ assets = [] }) => assets)]
+  const follows = ({ kind }: Asset): boolean => level >= PROTECTED_SITES && isInherited(state, id, kind)
+  return {
+    inherited: all.filter(follows),
+    left: all.filter((each) => !follows(each)),
+    escrow: (state.sites[siteId]?.escrow ?? []).flatMap((site) => state.sites[site]?.name ?? []),
+  }
 }
 
 function* findHeld(context: Context, { id: host, site, siteId }: FoundPeer): Routine<Held> {

@@ -27,6 +27,7 @@ import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
 import type { PeerName } from '../../../toolkit/lookup.ts'
 import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
 import type { DroppedVm } from '../../../state/spares.ts'
+import type { LeftBehind } from '../../../state/estate-records.ts'
 import type { Lost } from '../../volumes/views.ts'
 import type { PauseReason } from '../../../drivers/guests.ts'
 import type { Cause } from '../../../../protocols/causes.ts'
@@ -49,6 +50,7 @@ export type Known = {
    */
   readonly unconfirmed?: { readonly hosts: readonly string[]; readonly generation: string }
   readonly dropped?: readonly DroppedVm[]
+  readonly leftBehind?: readonly LeftBehind[]
   readonly lostGroups?: readonly LostGroup[]
   /**
    * The sites from which a host was removed and that have no known leader. The peers that store their logs are asked

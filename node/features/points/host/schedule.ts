@@ -121,7 +121,7 @@ export class Schedule {
     return this.#turns.values().some(({ failure }) => failure !== undefined)
   }
 
-  /** Makes the VM's next recovery point due at once. */
+  /** Makes the VM's next recovery point due at once, also if its disks are unchanged. */
   hasten(vm: VmId): void {
     this.#turnOf(vm).isHastened = true
   }
@@ -147,7 +147,7 @@ export class Schedule {
       turn.copies = copies
       const dueMs = turn.isHastened === true ? nowMs : (turn.lastMs ?? -Infinity) + everyMs
       const isDue = nowMs >= Math.max(turn.notBeforeMs, dueMs)
-      if (isDue && !turn.isUnchanged && !this.running.has(grant.vm))
+      if (isDue && (turn.isHastened === true || !turn.isUnchanged) && !this.running.has(grant.vm))
         this.#due.set(grant.vm, {
           isFirst: turn.lastMs === undefined,
           run: () => this.#capture(grant, rule, turn),

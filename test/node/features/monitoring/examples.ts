@@ -299,6 +299,20 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     ],
   },
+  'left-behind': {
+    ...known({}),
+    leftBehind: [
+      {
+        kind: 'port',
+        name: '8080/tcp',
+        of: 'apps',
+        target: 'web:80',
+        site: 'k3v9x2ab',
+        to: 'k3v9x2ab',
+        atMs: known({}).nowMs,
+      },
+    ],
+  },
   'unsynced-copy': copy('out-of-sync', because('disk-full', 'the disk of heron is full')),
   'paused-protection': known(
     vmWith({

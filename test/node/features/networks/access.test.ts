@@ -213,8 +213,12 @@ test('an entry host stays awake, is named while it is down, and loses its ways w
   mesh.run(30_000)
   mesh.value('aa-1', 'peer.remove', { name: 'bb/bb-5', force: true })
   mesh.run(5_000)
-  const network = networkNamed(mesh.context('aa-1').agreement.mesh.state, 'shop')
-  t.deepEqual([network?.entries, Object.keys(network?.returned ?? {}).length], [{}, 2])
+  const { state } = mesh.context('aa-1').agreement.mesh
+  const { entries, id = '', returned = {} } = networkNamed(state, 'shop') ?? {}
+  // The address that has lost the race is free, and the other one waits for the host's heir.
+  t.deepEqual([entries, Object.keys(returned).length], [{}, 1])
+  const parked = state.estates?.[host.terms.id]?.parked?.[id]
+  t.true(parked !== undefined && !(parked.address in returned))
 })
 
 test('a host confirms a change although the leader of the mesh has just changed', (t) => {

@@ -25,7 +25,7 @@ export class Homelab {
   readonly folder = mkdtempSync(join(tmpdir(), 'godwit-homelab-'))
 
   /** @param seed Meshes with different seeds share no id and no key. */
-  constructor(t: ExecutionContext, seed: number, sites: Sites, bridges = ['vmbr0']) {
+  constructor(t: ExecutionContext, seed: number, sites: Sites, bridges = ['vmbr0'], folders: string[] = []) {
     t.teardown(() => rmSync(this.folder, { recursive: true }))
     this.world = new World(seed)
     const image = simGuestImage({ seed: 1, bytes: 16 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 2 })
@@ -35,7 +35,7 @@ export class Homelab {
       images: new Map([['/base', image]]),
       keysOf: (name) => realKeys(`${name} ${seed}`),
     })
-    for (const host of this.cluster.hosts) host.abilities = { ...ABILITIES, bridges }
+    for (const host of this.cluster.hosts) host.abilities = { ...ABILITIES, arch: 'x86_64', bridges, folders }
     this.terminals = new Terminals(this.world, { cwd: this.folder, env: this.env })
     this.cluster.form(() => {})
     this.run(15_000)
@@ -45,10 +45,15 @@ export class Homelab {
     this.world.run(this.world.nowMs + ms)
   }
 
-  /** Returns what the command has printed, and fails unless it exits with `code`. Text after ` <<< ` is its input. */
+  /** Returns what the command has printed, and fails unless it exits with `code`. Text after ` <<< ` is its input, at a terminal if it is y or n. */
   async type(line: string, code = 0, at = this.cluster.hosts[0]?.terms.name ?? ''): Promise<string> {
     const [command = '', input] = line.split(' <<< ')
-    const typing = this.terminals.type(this.cluster.host(at), command.split(' '), input)
+    const typing = this.terminals.type(
+      this.cluster.host(at),
+      command.split(' '),
+      input,
+      /^[yn]$/.test(input ?? ''),
+    )
     const ran = await this.terminals.drive(typing, this.world.nowMs + 600_000, () => {})
     assert.equal(ran.code, code, `${line}\n${ran.err}${ran.out}`)
     return ran.err + ran.out

@@ -1,0 +1,191 @@
+/** What a spare, `site recover` and `site return` bring back besides disks, by the command line against simulated peers. */
+import test, { type ExecutionContext } from 'ava'
+import { laptopsOf } from '../../../../node/state/network-entries.ts'
+import { networkNamed } from '../../../../node/state/networks.ts'
+import { audienceOf } from '../../../../node/vm/user-data/envelope.ts'
+import { splitSealed } from '../../../../node/vm/user-data/sealed-user-data.ts'
+import { decodeToken } from '../../../../protocols/join/token.ts'
+import { must } from '../../../../protocols/outcome.ts'
+import { realKeys } from '../../../../simulator/peer-keys.ts'
+import { furnish, Homelab, SECRET } from '../setups/homelab.ts'
+
+const HOME = { name: 'home', peers: 1 }
+const PARENTS = { name: 'parents', peers: 1 }
+const PROTECT = 'site protect --replica parents --rpo 10s'
+const RECOVER = 'site recover home --to parents --force --recover-mesh'
+const REPLACE = 'token create --replaces home/home-1'
+
+/** Furnishes the site `home`. Commands are typed there, until its host loses power. */
+async function furnished(t: ExecutionContext, sites = [PARENTS, HOME]): Promise<Homelab> {
+  const lab = new Homelab(t, 1, sites)
+  const type = lab.type.bind(lab)
+  const desk = (): string => (lab.cluster.host('home-1').node ? 'home-1' : 'parents-1')
+  lab.type = (line, code, at?: string) => type(line, code, at ?? desk())
+  await furnish(lab)
+  return lab
+}
+
+function burn(lab: Homelab): void {
+  lab.run(60_000)
+  lab.cluster.host('home-1').cutPower()
+  lab.run(60_000)
+}
+
+/** Joins the machine `box` with the token that a command has printed. */
+function plug(lab: Homelab, printed: string): void {
+  const { abilities, terms } = lab.cluster.host('home-1')
+  const box = lab.cluster.add({ ...terms, name: 'box', ...realKeys('box') })
+  box.abilities = abilities
+  const token = must(decodeToken(printed.trim().split('\n').at(-1) ?? ''))
+  lab.cluster.joinWith(box, token, { unanswered: [] }, must)
+  lab.run(90_000)
+}
+
+/** Returns the ports of a host, and what the files of its laptops name. */
+function doorsAt(lab: Homelab, at: string) {
+  const { agreement, config, ports } = lab.context(at)
+  const network = networkNamed(agreement.mesh.state, 'cloud')
+  const { laptops, ports: published = [] } = network?.entries?.[config.identity.peer] ?? {}
+  return {
+    ports: published.map(({ port, targetPort, vm }) => [port, targetPort, vm]),
+    laptops: laptops && { ...laptops, key: ports.routers.laptopKey(network?.id ?? '') },
+  }
+}
+
+function secretAt(lab: Homelab, at: string): boolean {
+  const { id, name } = lab.vm('app', at)
+  let has = false
+  const stored = lab.cluster.host(at).userData.get(id) ?? ''
+  lab.context(at).secrets.fill(id, { name, project: 'family' }, stored, (filled) => {
+    has = filled.ok && filled.value.includes(SECRET)
+  })
+  return has
+}
+
+test.serial(
+  'a spare gets the secrets, ports and laptops, also of a VM that was off when they were shared',
+  async (t) => {
+    const lab = await furnished(t)
+    await lab.type('vm stop app')
+    t.regex(
+      await lab.type(`${PROTECT} --yes`),
+      /do not come back from parents, unless you add --share-secrets/,
+    )
+    lab.run(60_000)
+    t.regex(
+      await lab.type(`${PROTECT} <<< y`),
+      /May parents have the secrets of home\?.*shared with parents/s,
+    )
+    t.notRegex(await lab.type(`${PROTECT} <<< n`), /May parents/)
+    const before = doorsAt(lab, 'home-1')
+    burn(lab)
+    t.false(JSON.stringify(lab.context().agreement.mesh.state).includes(SECRET))
+
+    t.regex(await lab.type(`${REPLACE} --dry-run`), /gets port 8080\/tcp of network cloud and laptop anna/)
+    plug(lab, await lab.type(`${REPLACE} --force --yes`))
+    await lab.type('vm start home/app')
+    t.deepEqual([doorsAt(lab, 'box'), secretAt(lab, 'box')], [before, true])
+    t.notRegex(await lab.type('status'), /Left behind/)
+
+    // A thief has the key of the laptops, so the spare must not go on using it.
+    await lab.type('peer remove home/home-1 --stolen --since ever --yes')
+    lab.run(10_000)
+    t.deepEqual(doorsAt(lab, 'box'), { ...before, laptops: undefined })
+    t.regex(await lab.type('status'), /Left behind.*laptop anna/)
+    await lab.type('network join cloud anna --host home/home-1 --endpoint 192.0.2.1')
+    t.not(doorsAt(lab, 'box').laptops?.key, before.laptops?.key)
+  },
+)
+
+test.serial('without consent no secret leaves the site, and what is left behind is named', async (t) => {
+  const lab = await furnished(t)
+  const home = lab.cluster.host('home-1')
+  home.cutPower()
+  home.alertTargets = []
+  home.start()
+  lab.run(30_000)
+  await lab.type(`${PROTECT} <<< n`)
+  const { ports } = doorsAt(lab, 'home-1')
+  burn(lab)
+
+  t.regex(await lab.type(`${REPLACE} --dry-run`), /behind: laptop anna.*behind: the alerts of home-1/s)
+  plug(lab, await lab.type(`${REPLACE} --force --yes`))
+  t.deepEqual([doorsAt(lab, 'box'), lab.running()], [{ ports, laptops: undefined }, ['home/db']])
+  t.regex(await lab.type('status'), /Left behind.*laptop anna.*Left behind.*alerts of home-1/s)
+  await lab.type('network join cloud anna --host home/home-1 --endpoint 192.0.2.1')
+  t.notRegex(await lab.type('status'), /laptop anna/)
+})
+
+for (const [how, ...lines] of [
+  ['a spare', `${REPLACE} --force --yes`],
+  ['a plain token', 'peer remove home/home-1 --force --yes', 'token create --site home'],
+])
+  test.serial(`a site that held the majority is recovered, and returns to a host with ${how}`, async (t) => {
+    const lab = await furnished(t, [HOME, PARENTS])
+    await lab.type(`${PROTECT} --share-secrets`)
+    const before = doorsAt(lab, 'home-1')
+    burn(lab)
+
+    t.regex(await lab.type(`${RECOVER} --dry-run`), /left behind: port 8080.*--publish-ports.*laptop anna/s)
+    await lab.type(`${RECOVER} --yes`)
+    t.deepEqual([lab.running(), secretAt(lab, 'parents-1')], [['parents/app', 'parents/db'], true])
+    t.deepEqual(doorsAt(lab, 'parents-1').ports, [])
+    t.regex(
+      await lab.type('status'),
+      /Left behind.*port 8080.*network publish cloud app:80 --port 8080\/tcp/s,
+    )
+    t.regex(await lab.type(`${RECOVER} <<< y`), /Open port 8080\/tcp of network cloud to the LAN of parents/)
+    t.notRegex(await lab.type('status'), /Left behind.*port/)
+
+    let printed = ''
+    for (const line of lines) printed = await lab.type(line)
+    plug(lab, printed)
+    t.deepEqual(doorsAt(lab, 'parents-1').ports, before.ports)
+    await lab.type('site return home')
+    lab.run(10_000)
+    t.deepEqual([lab.running(), secretAt(lab, 'box')], [['home/app', 'home/db'], true])
+    t.deepEqual([doorsAt(lab, 'box'), doorsAt(lab, 'parents-1').ports], [before, []])
+    t.notRegex(await lab.type('status'), /Left behind/)
+
+    // The VM has come home with a copy of its secrets for the parents, which later replicas must not repeat.
+    await lab.type('site protect --no-share-secrets', 0, 'box')
+    const stored = lab.cluster.host('box').userData.get(lab.vm('app', 'box').id) ?? ''
+    const sitesIn = (text: string) => splitSealed(text).envelopes.map((each) => audienceOf(each).site)
+    const sent: string[] = []
+    const holders = [lab.cluster.host('parents-1').terms.id]
+    lab.context('box').secrets.forHolders(stored, holders, (text) => sent.push(must(text)))
+    t.deepEqual([stored, ...sent].map(sitesIn), [['home', 'parents'], ['home']])
+  })
+
+test.serial('a spare opens nothing of a stolen host', async (t) => {
+  const lab = await furnished(t)
+  await lab.type(`${PROTECT} --share-secrets`)
+  burn(lab)
+  await lab.type('peer remove home/home-1 --stolen --since ever --yes')
+  t.regex(await lab.type(`${REPLACE} --dry-run`), /left behind: port 8080.*left behind: laptop anna/s)
+  plug(lab, await lab.type(`${REPLACE} --force --yes`))
+  const network = networkNamed(lab.context().agreement.mesh.state, 'cloud') ?? {}
+  t.deepEqual([doorsAt(lab, 'box').ports, laptopsOf(network)], [[], []])
+  t.regex(await lab.type('status'), /Left behind.*port 8080/)
+})
+
+test.serial('a container with a folder comes back on a spare, and goes home after a recovery', async (t) => {
+  const lab = new Homelab(t, 1, [{ ...PARENTS, peers: 3 }, HOME], ['vmbr0'], ['media'])
+  for (const line of [
+    'image import app rootfs:/base',
+    'run films --image app --folder media:/films --nic none',
+    'run clips --image app --folder media:/clips --nic none',
+    PROTECT,
+  ])
+    await lab.type(line, 0, 'home-1')
+  t.regex(await lab.type('vm move films --to parents', 4, 'home-1'), /mounts the folder media/)
+  burn(lab)
+  await lab.type('vm failover home/clips --to parents --force --yes')
+  t.regex(await lab.type(`${REPLACE} --dry-run`), /left behind: the files in folder media of films/)
+  plug(lab, await lab.type(`${REPLACE} --force --yes`))
+  t.deepEqual(lab.running(), ['home/films', 'parents/clips'])
+  t.regex(await lab.type('site return home --dry-run'), /the files in folder media stay on parents/)
+  await lab.type('site return home')
+  t.deepEqual(lab.running(), ['home/clips', 'home/films'])
+  t.regex(await lab.type('status'), /Left behind.*media of clips.*Left behind.*media of films/s)
+})
