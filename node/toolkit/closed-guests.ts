@@ -9,6 +9,7 @@ import { writesFor } from './backup-writers.ts'
 import type { Context } from './context.ts'
 import { findTarget, findVm } from './lookup.ts'
 import { isOffered, isRelated } from './relations.ts'
+import { siteOfTarget } from '../state/replica-targets.ts'
 import { homeOf } from '../state/mesh.ts'
 import { siteRule } from '../vm/protection/site-rule.ts'
 import type { BackupRule } from '../vm/spec/spec-protection.ts'
@@ -95,6 +96,11 @@ function wayIn(context: Context, from: PeerId, method: string, params: unknown):
       ? 'reading a point'
       : undefined
   if (method === 'backup.capture') return isWriterOf(context, name, from) ? undefined : 'a backup'
+  if (
+    ['site.protect', 'vm.protect', 'vm.set'].includes(method) &&
+    addsReplicas(context, method === 'site.protect' ? undefined : name, params)
+  )
+    return 'a replica at another site'
   if (method === 'site.protect')
     return namesWriter(params as Params<'site.protect'>) ? 'a rule for backups' : undefined
   if ((method === 'vm.protect' || method === 'vm.set') && addsBackups(context, name, params))
@@ -127,7 +133,23 @@ const setsChecks = (params: unknown): boolean =>
 
 type RuleChange = {
   readonly addBackup?: unknown
-  readonly changes?: { readonly backups?: unknown; readonly protect?: { readonly backups?: unknown } }
+  readonly changes?: RuleKeys & { readonly protect?: RuleKeys }
+}
+type RuleKeys = { readonly backups?: unknown; readonly replicas?: unknown }
+
+/** Whether a change of a VM's rule, or of the site's, sends replicas to a further site, where the guest could be started. */
+function addsReplicas(context: Context, name: string | undefined, params: unknown): boolean {
+  const { mesh, site } = context.agreement
+  const { site: own } = context.config.identity
+  const { changes } = { ...(params as RuleChange) }
+  const vm = name === undefined ? undefined : findVm(context, String(name))
+  const record = vm?.ok ? site.state.vms[vm.value.id] : undefined
+  const { replicas = [] } = ruleInForce(record && specOf(record).protect, siteRule(site.state.protect))
+  const siteOf = (target: unknown): string | undefined => siteOfTarget(mesh.state, String(target), own)
+  const present = [own, ...replicas.map(siteOf).filter(Boolean)]
+  return [changes?.replicas ?? [], changes?.protect?.replicas ?? []]
+    .flat()
+    .some((target) => !present.includes(siteOf(target)))
 }
 
 /**

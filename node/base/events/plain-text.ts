@@ -41,6 +41,7 @@ const REQUESTS: Readonly<Record<string, string>> = {
   'recovery.mesh': "recover the mesh's log after the loss of a site",
   'recovery.take': 'take over a VM of a lost site',
   'spare.recover': "recover the site's log for a spare host",
+  'backup.share': 'share a repository of backups with this host',
   'escrow.set': 'name the sites that may have the secrets of the site',
   'site-share': 'name the sites that may have the secrets of the site',
   'site-escrow': 'name the sites that may have the secrets of a site',

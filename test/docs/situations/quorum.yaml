@@ -8,7 +8,10 @@ commands:
     seconds: 240
     before: |
       lab cut hill
+      # A neighbour that ran on would pass its report of hill to the restarted peer.
+      ssh heron systemctl stop godwit
       systemctl restart godwit
+      ssh heron systemctl start godwit
       godwit wait vm/web --for running
   godwit vm stop hill/mail --queue --expires 2d:
     seconds: 240

@@ -136,6 +136,21 @@ test.serial('a host that is closed to other sites lets its own site in, and no o
   })
 })
 
+test.serial('a closed host sends replicas to no further site at the request of another', (t) => {
+  whileClosed('aa-1', () =>
+    whileClosed('aa-2', () => {
+      for (const [method, changes] of [
+        ['vm.protect', { replicas: ['bb'] }],
+        ['vm.set', { protect: { replicas: ['bb-1'] } }],
+      ] as const) {
+        t.is(codeOf(typed('bb-2', method, { changes, dryRun: true })), 'GUESTS_CLOSED', method)
+        t.is(codeOf(typed('aa-2', method, { changes, dryRun: true })), 'ok', method)
+      }
+      t.is(codeOf(typed('bb-2', 'vm.protect', { changes: { replicas: ['aa-2'] }, dryRun: true })), 'ok')
+    }),
+  )
+})
+
 test.serial('a closed host takes no new rule for backups from another site', (t) => {
   const own = { to: '/nas', via: 'aa/aa-2', every: '1d' }
   const setting = (...backups: object[]) => ({ changes: { protect: { backups } }, dryRun: true })

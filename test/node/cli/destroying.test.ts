@@ -82,7 +82,7 @@ const ENDING_GUESTS = [
 /** The commands that change something, and destroy no data, recovery point or protection. */
 const HARMLESS =
   'init, join, login, rebalance, run, wait, site grant, site witness, site overdraw, site prices, ' +
-  'site restore, site confirm, owner-key confirm, ' +
+  'site restore, site release, site confirm, owner-key confirm, ' +
   'site evacuate, site return, peer address, peer drain, peer restart, peer sleep, peer wake, ' +
   'peer label, raft transfer, raft snapshot save, raft confirm, vm create, vm import, vm export, ' +
   'vm move, vm start, vm stop, vm pause, vm resume, vm restart, vm reset, vm rename, vm seal, vm cp, ' +

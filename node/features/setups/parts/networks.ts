@@ -167,6 +167,7 @@ function laptopSteps(context: Context, saved: SavedEntry, { laptopKeys, setup }:
     const network = liveNetwork() ?? refuse({ code: 'NOT_FOUND', what: 'network', name: saved.name })
     const needsFile = (why: string): never =>
       refuse({ code: 'USAGE', why: `${why}, so it needs a new file`, next: again })
+    if (agreement.mesh.state.removed?.[saved.host]?.isStolen) needsFile('its host was stolen')
     const secret =
       laptopKeys?.[`${saved.host} ${saved.network}`] ?? needsFile("the backup lacks its host's key")
     const held = reclaimed(

@@ -221,6 +221,25 @@ test.serial('a site comes back into the mesh that has survived it, whose set-up 
   t.like(specOf(lab.vm('db', 'home-2')).protect?.backups, [{ via: 'home/home-2' }])
 })
 
+test.serial('the laptops of a stolen host do not come back', async (t) => {
+  const lab = new Homelab(t, 1, [{ name: 'parents', peers: 3 }, HOME])
+  const type = lab.type.bind(lab)
+  lab.type = (line, code, at?: string) => type(line, code, at ?? 'home-1')
+  await furnish(lab)
+  lab.type = type
+  writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
+  lab.cluster.host('home-1').cutPower()
+  lab.run(60_000)
+  await lab.type('peer remove home/home-1 --stolen --yes')
+  await lab.type('site remove home --force --yes')
+  const box = lab.cluster.add({ ...lab.cluster.host('home-1').terms, name: 'home-2', ...realKeys('box') })
+  box.abilities = { ...ABILITIES, bridges: ['vmbr0'] }
+  lab.cluster.join(box, lab.cluster.host('parents-1'), () => {})
+  lab.run(30_000)
+  t.regex(await lab.type(RESTORE, 7, 'home-2'), /laptop anna: its host was stolen, so it needs a new file/)
+  t.deepEqual(networkAt(lab, 'home-2').laptops, [])
+})
+
 test.serial("the repository's own key restores all but what is sealed for the owner", async (t) => {
   const old = await furnished(t)
   const lab = blankAfter(t, old)
