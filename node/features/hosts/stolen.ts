@@ -113,6 +113,10 @@ function exposedBy(context: Context, host: PeerId, opened: readonly string[]): s
     ),
     ...some('the disks that it may have kept of', formerVms(state, own)),
     ...some('the replicas of', replicatedTo(context, name)),
+    ...some(
+      "the secrets and the laptops' keys that are shared by the sites",
+      Object.values(state.sites).flatMap((site) => (site.escrow?.includes(own) ? site.name : [])),
+    ),
     ...(storedLogOf(context, name)
       ? []
       : [`no copy of the log of ${name} is here, so its rules for backups are not listed`]),

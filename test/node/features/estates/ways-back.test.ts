@@ -157,6 +157,17 @@ for (const [how, ...lines] of [
     t.deepEqual([stored, ...sent].map(sitesIn), [['home', 'parents'], ['home']])
   })
 
+test.serial('the removal of a stolen holder names the secrets that were shared with it', async (t) => {
+  const lab = await furnished(t, [HOME, PARENTS])
+  await lab.type(`${PROTECT} --share-secrets`)
+  lab.cluster.host('parents-1').cutPower()
+  lab.run(60_000)
+  t.regex(
+    await lab.type('peer remove parents/parents-1 --stolen --since ever --yes'),
+    /shared by the sites home/,
+  )
+})
+
 test.serial('a spare opens nothing of a stolen host', async (t) => {
   const lab = await furnished(t)
   await lab.type(`${PROTECT} --share-secrets`)
