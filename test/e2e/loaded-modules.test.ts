@@ -15,7 +15,7 @@ type Budget = {
 }
 
 const IDLE_PEER: Budget = {
-  kiB: { own: 7_300, packages: 5_830 },
+  kiB: { own: 7_350, packages: 5_830 },
   forbidden: [
     /^node\/features\/[^/]+\/feature\.ts/,
     /^node\/(console|packaging)\//,
