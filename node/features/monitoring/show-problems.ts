@@ -18,6 +18,7 @@ import { refreshVms } from '../vms/all-vms.ts'
 import { showVms } from '../vms/list.ts'
 import { whyNotInherited } from '../vms/own-rule.ts'
 import { findLostVolumes } from '../volumes/views.ts'
+import { siteRule } from '../../vm/protection/site-rule.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
 import { droppedVms } from './problems/dropped-vms.ts'
 import { findSharedPorts } from './problems/ingress-rows.ts'
@@ -71,7 +72,14 @@ function* collectFacts(context: Context): Routine<Known> {
     context.points.nameOf(vm),
   )
   const leftBehind = findLeftBehind(context.agreement.mesh.state, known, (site) => storedLogOf(context, site))
-  return yield* addRemedyFacts(context, { ...known, sharedPorts, overdueTakeovers, leftBehind })
+  const backupsOfSite = (site: string) => siteRule(storedLogOf(context, site)?.protect).backups ?? []
+  return yield* addRemedyFacts(context, {
+    ...known,
+    sharedPorts,
+    overdueTakeovers,
+    leftBehind,
+    backupsOfSite,
+  })
 }
 
 const knownTo = (context: Context, status: Known['status'], breaches: readonly Breach[]): Known => ({

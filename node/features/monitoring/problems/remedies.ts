@@ -254,6 +254,12 @@ export function forBackup(vm: VmView, known: Known): Remedy {
       does: 'see under protect.backups where they go, and which peer writes them',
     }
   const on = peerNamed(known.peers, via, vm.site)
+  // The end of the VM's backups would only take the VM out of its site's rule.
+  if (on === undefined && known.backupsOfSite?.(vm.site).some((rule) => rule.to === to && rule.via === via))
+    return {
+      next: ['godwit', 'site', 'protect', '--site', vm.site, '--backup', to],
+      does: `make this peer the writer, because ${via} is not in the mesh; --key-file takes the owner's key`,
+    }
   if (on === undefined || !mayHold(known, on.site, vm.site))
     return {
       next: vmCommand('backup', [vm], '--to', to, '--off'),

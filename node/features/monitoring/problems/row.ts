@@ -50,6 +50,8 @@ export type Known = {
    */
   readonly unconfirmed?: { readonly hosts: readonly string[]; readonly generation: string }
   readonly dropped?: readonly DroppedVm[]
+  /** Returns the backups in the rule of a site, as far as this peer has that site's log. */
+  readonly backupsOfSite?: (site: string) => readonly { readonly to: string; readonly via: string }[]
   readonly leftBehind?: readonly LeftBehind[]
   readonly lostGroups?: readonly LostGroup[]
   /**

@@ -1,8 +1,9 @@
 /** The images in a set-up. Their data is in backups of their own (node/features/backups/site-images.ts). */
 import { list, record } from '../../../../protocols/shape.ts'
 import { shaped } from '../../../rpc/operations/points.ts'
-import { imageName, imageVersion } from '../../../state/site.ts'
+import { imageName, imageVersion, type SiteImage } from '../../../state/site.ts'
 import { restoreImage, siteImages } from '../../backups/site-images.ts'
+import type { Context } from '../context.ts'
 import { byHand, kept, part, toRestore, untilRestored } from '../part.ts'
 
 const IMAGES_MAX = 65_536
@@ -14,7 +15,7 @@ export const IMAGES = part({
   steps: (context, saved, { backups, path }) =>
     saved.map((image) => {
       const { cloud, name } = image
-      if (Object.hasOwn(context.agreement.site.state.images, name)) return kept('image', name)
+      if (isPresent(context, image)) return kept('image', name)
       const backup = backups.findLast(
         ({ point, volume }) => volume?.isImage && point.disks[0]?.image === image.image,
       )
@@ -25,3 +26,15 @@ export const IMAGES = part({
       })
     }),
 })
+
+/** Whether the site has the name. After the removal of a host the name may have outlived its data, unless this host has that. */
+function isPresent(
+  { agreement: { mesh, site }, config, ports }: Context,
+  { image, name }: SiteImage,
+): boolean {
+  if (!Object.hasOwn(site.state.images, name)) return false
+  const hasLostHost = Object.values(mesh.state.removed ?? {}).some(
+    (host) => host.site === config.identity.site,
+  )
+  return site.state.images[name]?.image !== image || !hasLostHost || ports.manifests.has(image)
+}

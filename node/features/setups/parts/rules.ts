@@ -9,7 +9,7 @@ import { siteRule } from '../../../vm/protection/site-rule.ts'
 import { revivedRule } from '../../../vm/spec/revived-spec.ts'
 import type { OwnProtection } from '../../../vm/spec/spec-protection.ts'
 import type { Context } from '../context.ts'
-import { kept, part, type Restoring, toRestore } from '../part.ts'
+import { kept, part, type Restoring, type Step, toRestore } from '../part.ts'
 
 export const PROTECTION = part({
   phase: 'before',
@@ -19,7 +19,8 @@ export const PROTECTION = part({
     const { agreement, config } = context
     const { siteName } = config.identity
     if (saved === null) return []
-    if (agreement.site.state.protect !== undefined) return [kept('rule', siteName)]
+    if (agreement.site.state.protect !== undefined)
+      return [writerStep(context, restoring) ?? kept('rule', siteName)]
     const { dropped, protect } = revivedRule(writtenHere(context, siteRule(saved), restoring), {
       hasPeer: (name) => findPeer(context, name).ok,
       hasHolder: (name) =>
@@ -33,6 +34,18 @@ export const PROTECTION = part({
     ]
   },
 })
+
+/** Returns the step that gives the site's present rule a new writer, if the mesh lacks the one that it names. */
+function writerStep(context: Context, restoring: Restoring): Step | undefined {
+  const { peerName, siteName } = context.config.identity
+  const rule = siteRule(context.agreement.site.state.protect)
+  if (!rule.backups?.some(({ to, via }) => to === restoring.setup.place && !findPeer(context, via).ok))
+    return undefined
+  const { backups } = writtenHere(context, rule, restoring)
+  return toRestore('rule', siteName, `${peerName} becomes the writer of its backups`, function* () {
+    yield* askHere(context, 'site.protect', { changes: { backups } })
+  })
+}
 
 /**
  * Makes this peer the writer of the backups that went to the repository which is being restored, unless their writer is

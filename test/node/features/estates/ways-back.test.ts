@@ -1,4 +1,6 @@
 /** What a spare, `site recover` and `site return` bring back besides disks, by the command line against simulated peers. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { laptopsOf } from '../../../../node/state/network-entries.ts'
 import { networkNamed } from '../../../../node/state/networks.ts'
@@ -165,6 +167,37 @@ test.serial('the removal of a stolen holder names the secrets that were shared w
   t.regex(
     await lab.type('peer remove parents/parents-1 --stolen --since ever --yes'),
     /shared by the sites home/,
+  )
+})
+
+test.serial(
+  'on a spare, site restore brings back what no replica holds, and the backups go on',
+  async (t) => {
+    const lab = await furnished(t)
+    await lab.type('volume create photos --image base')
+    await lab.type(`${PROTECT} --share-secrets --backup /nas`)
+    writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
+    burn(lab)
+    plug(lab, await lab.type(`${REPLACE} --force --yes`))
+    t.regex(await lab.type('volume list', 0, 'box'), /photos +home +lost/)
+    await lab.type('site restore /nas --key-file owner.key', 0, 'box')
+    lab.run(120_000)
+    t.regex(await lab.type('volume list', 0, 'box'), /photos +home +free/)
+    t.notRegex(await lab.type('status', 0, 'box'), /!!/)
+    await lab.type('vm create fresh --image base', 0, 'box')
+  },
+)
+
+test.serial("the advice for a writer that has left keeps the VMs in their site's rule", async (t) => {
+  const lab = new Homelab(t, 1, [HOME, PARENTS])
+  await lab.type('image import base /base --format raw')
+  await lab.type('vm create web --image base')
+  await lab.type('site protect --site home --backup /nas', 0, 'parents-1')
+  await lab.type('peer remove parents/parents-1 --force --yes')
+  lab.run(60_000)
+  t.regex(
+    await lab.type('status'),
+    /web at home is not backed up.*godwit site protect --site home --backup \/nas/s,
   )
 })
 
