@@ -20,7 +20,7 @@ const STEM_LENGTH = 48
 
 /** Returns the newest version of each name, and the images of the site's fleets, which may be named at another site only. */
 export function siteImages({ fleets = {}, images }: SiteState): SiteImage[] {
-  const named = Object.values(images).map(({ older: _, ...image }) => image)
+  const named = Object.values(images).map(({ older: _older, ...image }) => image)
   const ofFleets = Object.values(fleets).flatMap(({ head: { target }, name }) =>
     (target ? imagesOfFleet(target) : []).map((image, at) => ({
       ...image,

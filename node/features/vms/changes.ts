@@ -188,9 +188,10 @@ function* learnDisks(context: Context, { host, id: name, spec }: SiteVm): Routin
 /** Fails unless the VM's host can hot-plug the change into the running guest. */
 function* checkPluggable(context: Context, vm: SiteVm, learnt: Learnt, params: Change): Routine {
   const spec = nextSpec(context, vm, learnt, params)
-  const keys = changedKeys(specOf(vm), spec).atNextStart
-  if (keys.length > 0)
-    yield* ask(context, vm.host, 'vm.pluggable', { name: vm.id, spec: writeSpec(spec), keys })
+  // A key that the spec has already may still wait for the guest's next start, and the command plugs it in too.
+  const named = Object.keys(params.changes).map((key) => (key === 'memory' ? 'memoryMiB' : key))
+  const keys = [...new Set([...changedKeys(specOf(vm), spec).atNextStart, ...named])]
+  yield* ask(context, vm.host, 'vm.pluggable', { name: vm.id, spec: writeSpec(spec), keys })
 }
 
 /**

@@ -116,10 +116,12 @@ export const BACKUP_STEPS: Steps = {
       await untilFree(world, name)
       const repository = `${folderOf(world)} ${keyOf(world)}`
       const writer = world.dice.pick(world.harbour)
-      await world.type(`site protect --backup ${repository}`, writer)
-      await patiently(`a backup of ${name}`, async () =>
-        (await world.type(`backup list ${repository}`, writer)).includes(`"volume:${name}"`),
-      )
+      const count = async (): Promise<number> =>
+        (await world.type(`backup list ${repository}`, writer)).split(`"volume:${name}"`).length
+      // An earlier step may have saved this volume, and its changes then wait for the next scheduled time.
+      const before = await count()
+      await world.type(`site protect --backup ${repository} --every 1m`, writer)
+      await patiently(`a backup of ${name}`, async () => (await count()) > before)
       await world.type('site protect --no-backups --yes', writer)
       await world.type(`volume delete ${name} --yes`)
       for (const host of world.harbour) await world.type('image prune --yes', host)
