@@ -193,7 +193,10 @@ async function sealAnew(restore: Restore, { id, name }: Plan['vms'][number]): Pr
 
 const opened = ({ owner }: Restore, envelope: string): SecretValues =>
   (owner && unseal(envelope, owner)) ??
-  usage("its secrets are sealed for another owner's key", 'the same command with that key')
+  usage(
+    owner ? "its secrets are sealed for another owner's key" : "its secrets need the owner's key",
+    'the same command with that key',
+  )
 
 /** Seals the values of an envelope that the owner can open for this site, and for the escrow site if the mesh has it. */
 async function resealed(restore: Restore, envelope: string, escrow?: unknown): Promise<string> {

@@ -15,11 +15,17 @@ const HOLDS = {
 } as const
 type Wanted = keyof typeof HOLDS
 
-/** The text leaves room for the beginning of a misfit. */
-export const mayRunAt = (sites: readonly string[], wanted: Wanted): string =>
-  shortened(HOLDS[wanted] + listed(sites), LENGTH_MAX - 40)
+const NOT_ENDED = '; its restore has not ended'
 
-/** Returns the power state that a VM gets at its release, or undefined if it has no such bar, or a misfit too. */
+/** Returns the bar with which a held VM is created. The text leaves room for the beginning of a misfit. */
+export const mayRunAt = (sites: readonly string[], wanted: Wanted): string =>
+  shortened(HOLDS[wanted] + listed(sites), LENGTH_MAX - 60) + NOT_ENDED
+
+/** Returns the bar that a VM keeps once its secrets and its network are back, which is null if it may start. */
+export const barAtEnd = (bar: string): string | null =>
+  bar === UNFINISHED ? null : bar.replace(NOT_ENDED, '')
+
+/** Returns the power state that a VM gets at its release, or undefined if it has no such bar, or another reason too. */
 export const wantedAtRelease = (bar = ''): Wanted | undefined =>
   (['running', 'stopped'] as const).find((wanted) => bar.startsWith(HOLDS[wanted]) && !bar.includes('; '))
 

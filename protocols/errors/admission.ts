@@ -120,7 +120,7 @@ export const ADMISSION_ERRORS = {
           expired: 'the signature has expired',
           used: 'the signature was used before',
           inside: 'takes this only from its own hosts',
-        }[f.why]
+        }[f.why] ?? f.why
       }`,
     next: (f) =>
       f.why === 'inside'

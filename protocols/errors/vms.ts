@@ -81,7 +81,8 @@ export const VM_ERRORS = {
     retry: false,
     exit: 4,
     say: (f) => `${f.vm} is barred from starting: ${f.why}`,
-    next: (f) => `godwit vm set ${f.vm} --no-barred, only if it runs nowhere else`,
+    next: (f) =>
+      `godwit vm set ${f.vm} --no-barred${f.why.includes('in the old mesh') ? ', or godwit site release for all such VMs' : ''}, only if it runs nowhere else`,
   }),
   ILLEGAL_STATE: row<{ vm: Words; state: Words; wanted: Words }>({
     retry: false,

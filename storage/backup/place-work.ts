@@ -4,6 +4,7 @@
  */
 import type { Backup, Login, Named, Opening, Order, Renewal, Task } from './backups.ts'
 import type { Link } from './bucket-client.ts'
+import { GodwitError } from '../../protocols/errors.ts'
 import { IndexFiles } from './index-files.ts'
 import { load } from './load.ts'
 import type { LocalImages } from './local-images.ts'
@@ -60,6 +61,13 @@ export function placeWork(terms: PlaceTerms, local: LocalImages, silence: Silenc
     ...(await place.connect(writes, count)),
     indexCache,
   })
+  // A key that was replaced takes all later objects for damage, so it may neither judge nor delete anything.
+  const connectWhole = async (task: Task): Promise<Repository> => {
+    const repository = await connect(task)
+    if (repository.isReplaced)
+      throw new GodwitError({ code: 'BACKUP_KEY', place: terms.place, isWrong: true })
+    return repository
+  }
 
   return {
     open: (_: Task, opening: Opening) => place.open(opening),
@@ -76,7 +84,7 @@ export function placeWork(terms: PlaceTerms, local: LocalImages, silence: Silenc
     load: async (task: Task, backup: Backup) =>
       unlocked(await connect(task), (reader) => load(reader, local, backup, task)),
     async verify(task: Task, backups: readonly Backup[]) {
-      const repository = await connect(task)
+      const repository = await connectWhole(task)
       // Verification starts with an empty cache, because the host that restores after a disaster has no cached index
       // either.
       await indexCache.clear().catch(() => {})
@@ -88,23 +96,24 @@ export function placeWork(terms: PlaceTerms, local: LocalImages, silence: Silenc
       return { bytes, faults: faults.filter((_, each) => records[each] !== undefined) }
     },
     async forget(task: Task, backups: readonly Named[]) {
-      const { objects } = await connect(task)
+      const { objects } = await connectWhole(task)
       await mapAtOnce(backups, (each) => objects.remove(nameOf(each)))
     },
     async sweep(task: Task) {
-      const repository = await connect(task)
+      const repository = await connectWhole(task)
       const { objects } = repository
       const bytes = await usingSpare(objects, () => sweep(repository, owner, task))
       return bytes === undefined ? undefined : { bytes, areVersionsKept: objects.keepsVersions?.() === true }
     },
     lastDrill: async (task: Task, vm: string) => readDrill(await connect(task), vm),
-    noteDrill: async (task: Task, vm: string, drill: Drill) => writeDrill(await connect(task), vm, drill),
+    noteDrill: async (task: Task, vm: string, drill: Drill) =>
+      writeDrill(await connectWhole(task), vm, drill),
     async setups(task: Task, site: string | undefined) {
       const listed = await (await connect(task)).objects.list(setupFolder(site))
       return versionsIn(listed.map(({ name }) => name))
     },
     readSetup: async (task: Task, version: SetupVersion) =>
-      readRecord(await connect(task), setupName(version), (content) => content),
+      readRecord(await connectWhole(task), setupName(version), (content) => content),
     writeSetup: async (task: Task, version: SetupVersion, content: object) =>
       writeRecord(await connect(task, true), setupName(version), content),
     keyToSeal: (_: Task, id: string) => place.keyToSeal(id),

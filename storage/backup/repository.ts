@@ -34,6 +34,8 @@ import type { IndexCache } from './pack-index.ts'
 import { encrypting, fingerprintOfKey, PLAIN, type Sealer } from './sealing.ts'
 
 export type Repository = {
+  /** Whether the key has been replaced, and so opens only the earlier objects. */
+  readonly isReplaced?: boolean
   readonly objects: Objects
   readonly sealer: Sealer
   readonly indexCache?: IndexCache
@@ -188,7 +190,8 @@ export async function openRepository(
   const marker = await readMarker(objects)
   if (marker === undefined) throw noRepository(place)
   const sealer = key === undefined ? PLAIN : encrypting(key, marker.earlier && others)
-  if ([marker.fingerprint, ...(marker.earlier ?? [])].includes(sealer.fingerprint)) return { objects, sealer }
+  if (sealer.fingerprint === marker.fingerprint) return { objects, sealer }
+  if (marker.earlier?.includes(sealer.fingerprint ?? '')) return { objects, sealer, isReplaced: true }
   if (marker.fingerprint === undefined)
     throw unusable(place, 'its backups are not encrypted', 'add --plain to use it all the same')
   throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: key !== undefined })

@@ -87,7 +87,10 @@ function typeOf(schema: Schema): string {
   if (schema.title !== undefined) return schema.title
   if (schema.const !== undefined) return shown(schema.const)
   if (choices !== undefined) return choices.map(shown).join(' or ')
-  if (type === 'array') return `list of at most ${maxItems}${items?.type === 'string' ? ' texts' : ''}`
+  if (type === 'array')
+    return maxItems === undefined
+      ? 'list'
+      : `list of at most ${maxItems}${items?.type === 'string' ? ' texts' : ''}`
   if (type === 'integer') return `${minimum?.toLocaleString('en')} to ${maximum?.toLocaleString('en')}`
   if (type === 'string')
     return `text${maxLength === undefined ? '' : `, at most ${maxLength.toLocaleString('en')}`}`

@@ -118,7 +118,7 @@ const siteRule: Check<Params<'site.protect'>> = (request) => {
 
 /** Requires a role in all projects for the order `adopt`, because it takes over VMs by name, whatever their project. */
 const adoption: Check<Params<'fleet.order'>> = (request) => {
-  if (request.params.order === 'adopt') mesh.allProjects(request)
+  if (['adopt', 'take-back'].includes(request.params.order)) mesh.allProjects(request)
 }
 
 const newVolume: Check<Params<'volume.create'>> = (request) => {

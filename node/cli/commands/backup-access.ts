@@ -86,7 +86,7 @@ export async function openRepository(
   const opened = await open()
   if (opened.isReplaced)
     session.warn([
-      `the key of ${path} was replaced, and this peer's key opens only earlier backups: give the owner's key to --key-file`,
+      `the key of ${path} was replaced, and this peer's key opens only earlier backups. It takes the later ones for damaged, which they are not: give the owner's key to --key-file`,
     ])
   const needsOwner = writes && opened.key !== '' && opened.isSealed !== true
   const { isSealed, key } = needsOwner && (await nameFirstOwner(session)) ? await open() : opened
@@ -96,7 +96,7 @@ export async function openRepository(
   else if (opened.isFresh) {
     io.keepPrivate?.('err')
     io.err(
-      `The backups in ${path} are encrypted with this key:\n\n  ${key}\n\nKeep it outside the mesh and apart from the backups. Without it they cannot be restored.\n`,
+      `The backups in ${path} are encrypted with this key:\n\n  ${key}\n\n${isSealed ? "The owner's key opens them too, and also their secrets, so keep that key rather than this one." : 'Keep it outside the mesh and apart from the backups. Without it they cannot be restored.'}\n`,
     )
   }
   return opened

@@ -38,5 +38,7 @@ export async function createOwnerKey(session: Session, isFirst: boolean): Promis
 /** Reads the private key from a file, or with `-` from standard input. */
 export async function readOwnerKey(io: Io, file: string): Promise<Buffer> {
   const text = textOf(await readFileOrStdin(io, file), file)
+  if (text.includes('godwit-key-'))
+    usage(`${file} has the key of a repository; the owner's key begins with godwit-owner-key-`)
   return ownerKeyIn(text) ?? usage(`${file} has no owner's key, or a digit of the key is wrong`)
 }

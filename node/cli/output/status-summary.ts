@@ -45,8 +45,6 @@ export function setupLines({ setup = {} }: Partial<StatusView>): string[] {
       `The key of the backups lies only in ${keyFile}. Store a copy elsewhere, and then: godwit owner-key confirm COPY`,
     lacksKey &&
       "This site has no owner's key, so its backups lack its secrets and configurations: godwit owner-key create",
-    restore === 'unfinished' &&
-      'The restore of this site has not ended, so its set-up is not backed up. Repeat godwit site restore, or: godwit site confirm',
     restore === 'unconfirmed' &&
       'This site was restored, and its schedules delete no backups until: godwit site confirm',
   ].filter((line) => typeof line === 'string')

@@ -21,8 +21,9 @@ import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
 import { endInterrupted, type Job, type JobResult, resumeJob } from '../../toolkit/jobs/runner.ts'
 import { fullNameOf, isHostLost, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { specOf, writeSpec } from '../../vm/spec/stored-spec.ts'
+import { findPoint } from '../points/catalog.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
-import { whyUnsupported, describePoint } from '../points/point-jobs.ts'
+import { whyUnsupported, describePoint, fetchPoint } from '../points/point-jobs.ts'
 import { readBackup, startVmJob } from './backup-jobs.ts'
 import { planRestore } from './restore-plan.ts'
 import { reviveAt, specHere } from './revival.ts'
@@ -61,10 +62,11 @@ function* restore(
   if (firstPlan.kind === 'new') yield* checkNetworks(context, path, chosen)
   return yield* startVmJob(context, 'backup-restore', subject, function* (job) {
     if (ifGone && firstPlan.kind === 'in place') return leftAlone(context, firstPlan.vm)
-    yield* readBackup(context, job, path, chosen.backup)
+    const fetched = ifGone ? yield* fetchReplica(context, job, params, point) : undefined
+    if (fetched === undefined) yield* readBackup(context, job, path, chosen.backup)
     // The plan is made again, because reading the backup may have taken hours.
     const plan = yield* planRestore(context, params, chosen)
-    if (plan.kind === 'new') return yield* reviveAt(context, job, point, plan.site, params)
+    if (plan.kind === 'new') return yield* reviveAt(context, job, fetched ?? point, plan.site, params)
     if (ifGone) return leftAlone(context, plan.vm)
     const held = yield* hold(context, pointFor(context, point, plan.vm.id))
     if (method === 'backup.restore') return held
@@ -78,6 +80,18 @@ function withSetup(chosen: Chosen, { ifGone, setup }: Params<'backup.restore'>):
   if (setup === undefined || !ifGone) return chosen
   const point = { ...chosen.backup.point, spec: setup.spec, name: specOf(setup).name }
   return { ...chosen, backup: { ...chosen.backup, point } }
+}
+
+/** Downloads the replica that `site restore` has preferred to the backup, and gives it the backup's name and spec. */
+function* fetchReplica(
+  context: Context,
+  job: Job,
+  { setup }: Params<'backup.restore'>,
+  { name, spec }: Point,
+): Routine<Point | undefined> {
+  if (setup?.replica === undefined) return undefined
+  const found = yield* findPoint(context, setup.replica.vm, { point: setup.replica.point })
+  return { ...(yield* fetchPoint(context, job, found)), name, spec }
 }
 
 /** Refuses a VM whose network the mesh lacks, before its disks are read. */

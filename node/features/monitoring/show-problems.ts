@@ -18,6 +18,8 @@ import { refreshVms } from '../vms/all-vms.ts'
 import { showVms } from '../vms/list.ts'
 import { whyNotInherited } from '../vms/own-rule.ts'
 import { findLostVolumes } from '../volumes/views.ts'
+import { wantedAtRelease } from '../../vm/restore-bars.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
 import { siteRule } from '../../vm/protection/site-rule.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
 import { droppedVms } from './problems/dropped-vms.ts'
@@ -101,6 +103,10 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
     whyNotInherited(context) === undefined,
   ),
   lostVolumes: findLostVolumes(context),
+  isRestoring: context.agreement.site.state.restore === 'unfinished',
+  unreleased: Object.values(context.agreement.site.state.vms).flatMap((vm) =>
+    wantedAtRelease(specOf(vm).barred) ? { name: vm.name, site: status.site } : [],
+  ),
   unsavedVolumes: context.backupTurns.volumeFaults().map((each) => ({ ...each, site: status.site })),
   imageCopies: showCopies(context),
   signers: showSigners(context),

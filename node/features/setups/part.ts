@@ -14,7 +14,7 @@ const LOOK_MS = 500
 /** A step stands for one thing of a set-up. `run` brings it back, and may return a note. Only a step whose action is `restore` has it. */
 export type Step = RestoreStep & { readonly run?: () => Routine<string | void> }
 
-export type Restoring = Pick<Params<'setup.restore'>, 'laptopKeys' | 'path'> & {
+export type Restoring = Pick<Params<'setup.restore'>, 'atMs' | 'laptopKeys' | 'path'> & {
   readonly setup: SavedSetup
   /** The backups in the repository up to the chosen time, the oldest first. */
   readonly backups: readonly Backup[]

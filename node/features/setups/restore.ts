@@ -13,10 +13,11 @@ import type { Routine } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { catchUp, changeSite, proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
-import { isRestoreBar, UNFINISHED, wantedAtRelease } from '../../vm/restore-bars.ts'
+import { barAtEnd, isRestoreBar, UNFINISHED, wantedAtRelease } from '../../vm/restore-bars.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { repositoryAt } from '../backups/repository.ts'
 import { reclaimed } from '../networks/former-addresses.ts'
+import { readPoint } from '../points/catalog.ts'
 import type { Context, Handlers } from './context.ts'
 import { byHand, carryOut, lost, type Part, type Restoring, type Step, toRestore } from './part.ts'
 import { PARTS } from './parts.ts'
@@ -91,7 +92,14 @@ export const SITE_RESTORE = {
       refuse({ code: 'NOT_FOUND', what: 'backup of a VM', name: params.vm })
     const former = { site: restoring.setup.siteId, vm: vm.id }
     const setup = {
-      spec: specHere(context, { ...vm, backup }, restoring, params),
+      spec: specHere(
+        context,
+        vm,
+        vm.replica ? yield* readPoint(context, vm.replica) : backup.point,
+        restoring,
+        params,
+      ),
+      ...(vm.replica && { replica: { vm: vm.id, point: vm.replica.id } }),
       addresses: (vm.record?.addresses ?? []).flatMap((held) => reclaimed(context, held, former) ?? []),
     }
     const chosen = {
@@ -123,6 +131,7 @@ function* begin(
   const { backups } = yield* repositoryAt(context, params.path).list()
   return {
     backups: backups.filter(({ point }) => point.atMs <= (params.atMs ?? Infinity)),
+    atMs: params.atMs,
     path: params.path,
     laptopKeys: params.laptopKeys,
     setup,
@@ -149,10 +158,15 @@ function specHereOf({ agreement }: Context, { live }: SavedVm) {
 
 /** Returns the last step of a VM that a restore has created, and that is still barred from starting. */
 function unbarring(context: Context, vm: SavedVm): Step | undefined {
-  const { barred } = specHereOf(context, vm) ?? {}
+  const { barred = '' } = specHereOf(context, vm) ?? {}
   if (vm.live === undefined || !isRestoreBar(barred)) return undefined
   const { id: name } = vm.live
   if (barred === UNFINISHED) return toRestore('vm', vm.name, '', () => unbar(context, name, shouldRun(vm)))
+  const rest = barAtEnd(barred)
+  if (rest !== barred)
+    return toRestore('vm', vm.name, '', function* () {
+      yield* askHere(context, 'vm.set', { name, changes: { barred: rest }, dryRun: false })
+    })
   const release = wantedAtRelease(barred) ? 'site release' : `vm set ${vm.name} --no-barred`
   return byHand('vm', vm.name, `${barred}; to release it: godwit ${release}`)
 }

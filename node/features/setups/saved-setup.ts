@@ -24,7 +24,7 @@ export type SavedSetup = z.infer<typeof siteRecord> &
 
 /**
  * Returns the newest set-up of the named site, or else of the site with this site's name, or else of the only site. A
- * site that was restored before has had several ids.
+ * site that was restored before has had several ids, and `site` may be one of them.
  */
 export function* savedSetup(
   context: Context,
@@ -46,11 +46,28 @@ export function* savedSetup(
     sites.push({ version, ...(yield* read(version, z.unknown())) })
   const names = [...new Set(sites.map((each) => each.site))].sort()
   const wanted = site ?? (names.length === 1 ? names[0] : context.config.identity.siteName)
-  const chosen = sites
-    .filter((each) => each.site === wanted)
-    .sort((a, b) => a.version.atMs - b.version.atMs)
-    .at(-1)
+  const beganMs = (id: string): number =>
+    versions.reduce((min, each) => (each.site === id ? Math.min(min, each.atMs) : min), Infinity)
+  const named = sites
+    .filter((each) => wanted === each.site || wanted === each.version.site)
+    .sort((a, b) => beganMs(a.version.site) - beganMs(b.version.site))
+  const own = named.find((each) => each.version.site === context.config.identity.site)
+  const chosen = own ?? named.at(-1)
   if (chosen === undefined) refuseChoice(path, wanted ?? '', names, all.length > 0)
+  if (own === undefined && named.length > 1) {
+    const { backups } = yield* repository.list()
+    const lives = named.map(({ record, version }): Life => {
+      const { hosts = [], vms = [] } = siteRecord.safeParse(record).data ?? {}
+      const ofVms = backups.filter(({ point }) => vms.some(({ id }) => id === point.vm))
+      const times = [
+        ...ofVms.map(({ storedMs }) => storedMs),
+        ...versions.flatMap((each) => (each.site === version.site ? each.atMs : [])),
+      ]
+      const endMs = times.reduce((max, ms) => (ms <= atMs ? Math.max(max, ms) : max), 0)
+      return { id: version.site, hosts: hosts.map(({ name }) => name), beganMs: beganMs(version.site), endMs }
+    })
+    refuseRivals(chosen.site, lives)
+  }
   const { record, ...head } = yield* read(chosen.version, siteRecord)
   const id = chosen.version.site
   return {
@@ -63,6 +80,33 @@ export function* savedSetup(
       return version && (yield* read(version, shape)).record
     },
   }
+}
+
+/** One site of a name, with the times at which it has first and last written to the repository. */
+type Life = {
+  readonly id: string
+  readonly hosts: string[]
+  readonly beganMs: number
+  readonly endMs: number
+}
+
+/**
+ * Refuses to guess if an earlier site went on writing after the last one had begun. The last one is then a rehearsal of
+ * a restore, or has replaced a site that was not lost.
+ */
+function refuseRivals(site: string, lives: readonly Life[]): void {
+  const last = lives.at(-1) as Life
+  const rivals = lives.filter((each) => each === last || each.endMs > last.beganMs)
+  if (rivals.length === 1) return
+  const described = rivals.map(
+    ({ endMs, hosts, id }) => `${id} on ${listed(hosts)}, until ${new Date(endMs).toISOString()}`,
+  )
+  const why = `several sites named ${site} have written backups at the same time: ${described.join('; ')}`
+  refuse({
+    code: 'USAGE',
+    why,
+    next: `the same command with --from-site ${rivals.map(({ id }) => id).join(' or ')}`,
+  })
 }
 
 function refuseChoice(path: string, wanted: string, names: readonly string[], hasLater: boolean): never {

@@ -1,11 +1,12 @@
 /** Decides what becomes of each VM of a saved set-up, and which spec it gets here. */
 import type { z } from 'zod'
-import { wasOff } from '../../../protocols/points.ts'
+import { type Point, wasOff } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import type { Routine } from '../../base/routine.ts'
+import { attempt, type Routine } from '../../base/routine.ts'
 import { stopOrder } from '../../reconcile/stop-order.ts'
 import type { FoundVm } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
+import { isTrusted } from '../../state/access/site-rights.ts'
 import { isRemoved } from '../../state/mesh.ts'
 import { fullNameOf, reportedVms } from '../../toolkit/lookup.ts'
 import { mayRunAt, UNFINISHED } from '../../vm/restore-bars.ts'
@@ -14,6 +15,7 @@ import { withBridges } from '../../vm/spec/bridge-map.ts'
 import type { VmSpec } from '../../vm/spec/spec.ts'
 import { specOf, writeSpec } from '../../vm/spec/stored-spec.ts'
 import { isSameMachine } from '../../vm/twins.ts'
+import { findPoints, type Found } from '../points/catalog.ts'
 import type { Context } from './context.ts'
 import { byHand, kept, lost, type Restoring, type Step } from './part.ts'
 import { writtenHere } from './parts/rules.ts'
@@ -25,6 +27,8 @@ export type SavedVm = {
   readonly dependsOn: readonly string[]
   readonly record: z.infer<typeof vmRecord> | undefined
   readonly backup: Backup | undefined
+  /** A replica at a trusted site of this mesh that is newer than the backup. */
+  readonly replica: Found | undefined
   /** The VM that stands for this one in the mesh. */
   readonly live: FoundVm | undefined
 }
@@ -32,7 +36,7 @@ export type SavedVm = {
 /** Returns the VMs of the set-up with their dependencies first, and the steps for the VMs that it no longer has. */
 export function* savedVms(
   context: Context,
-  { backups: all, path, setup }: Restoring,
+  { atMs, backups: all, isNewMesh, path, setup }: Restoring,
   only?: string,
 ): Routine<{ vms: SavedVm[]; deleted: Step[] }> {
   const backups = all.filter(({ volume }) => volume === undefined)
@@ -48,7 +52,16 @@ export function* savedVms(
     const twins = reported.filter((vm) => isSameMachine(vm.id, id))
     const live = twins.find((vm) => vm.id === id) ?? twins.find((vm) => vm.name === name) ?? twins[0]
     const described = record ?? backup?.point
-    vms.push({ id, name, dependsOn: described ? specOf(described).dependsOn : [], record, backup, live })
+    const replica = live || isNewMesh ? undefined : yield* newerReplica(context, id, backup, atMs)
+    vms.push({
+      id,
+      name,
+      dependsOn: described ? specOf(described).dependsOn : [],
+      record,
+      backup,
+      replica,
+      live,
+    })
   }
   const known = [...setup.vms, ...reported]
   const gone = backups.filter(
@@ -60,18 +73,39 @@ export function* savedVms(
   return { vms: stopOrder(vms).toReversed().flat(), deleted }
 }
 
+function* newerReplica(
+  context: Context,
+  vm: string,
+  backup: Backup | undefined,
+  untilMs = Infinity,
+): Routine<Found | undefined> {
+  const found = yield* attempt(findPoints(context, vm, false))
+  const newest = (found.ok ? found.value.points : []).findLast(
+    ({ atMs, holders }) =>
+      atMs <= untilMs && holders.some(({ peer }) => isTrusted(context.agreement.mesh.state, peer)),
+  )
+  return newest && newest.atMs > (backup?.point.atMs ?? 0) ? newest : undefined
+}
+
 export function stepOf(vm: SavedVm, restoring: Restoring): Step {
-  const { backup, live, name, record } = vm
+  const { backup, live, name, record, replica } = vm
   if (live !== undefined) return kept('vm', name, `the mesh has it as ${fullNameOf(live)}`)
+  if (backup === undefined && replica !== undefined)
+    return byHand(
+      'vm',
+      name,
+      `it has no backup here, but a replica: godwit vm restore ${vm.id} --point ${replica.id}`,
+    )
   if (backup === undefined) return lost('vm', name, 'it has no backup here')
   const notes = [
+    replica !== undefined && 'it comes from a replica, which is newer than its backup',
     heldAt(vm, restoring).length > 0 &&
       `it stays off until godwit site release, because it may run at ${heldAt(vm, restoring).join(', ')}`,
     record?.hasSecrets === true &&
       record.secrets === undefined &&
       "its secrets were not sealed for an owner's key",
   ]
-  const from = new Date(backup.point.atMs).toISOString()
+  const from = new Date((replica ?? backup.point).atMs).toISOString()
   return { kind: 'vm', name, action: 'restore', from, note: notes.filter(Boolean).join('; ') }
 }
 
@@ -83,16 +117,16 @@ const heldAt = ({ record }: SavedVm, { isNewMesh, setup }: Restoring): readonly 
   isNewMesh ? (record?.elsewhere ?? setup.otherSites) : []
 
 /**
- * Returns the spec with which a VM is created. The hardware is that of the backup, because the disks were made for it.
+ * Returns the spec with which a VM is created. The hardware is that of the point, because the disks were made for it.
  * The other settings and the NICs are the newest, because older ones may be more open.
  */
 export function specHere(
   context: Context,
-  vm: SavedVm & { readonly backup: Backup },
+  vm: SavedVm,
+  point: Point,
   restoring: Restoring,
   { bridges, pools = {} }: Pick<Params<'setup.restore-vm'>, 'bridges' | 'pools'>,
 ): string {
-  const { point } = vm.backup
   const newest = specOf(vm.record ?? point)
   const { pool: _, ...merged } = specOf({ spec: withSettings(point, settingsOf(newest)) ?? point.spec })
   const { nics, pool } = newest

@@ -75,7 +75,14 @@ const restoreOrder = ofVm.extend({
   ifGone: flag.describe('leave a VM alone that the mesh has'),
   bridges: nameMap.describe('for a VM that is gone: the bridges that it gets, by those that it had'),
   setup: z
-    .strictObject({ spec: z.string().max(SPEC_BYTES_MAX), addresses: shaped(issuedAddresses) })
+    .strictObject({
+      spec: z.string().max(SPEC_BYTES_MAX),
+      addresses: shaped(issuedAddresses),
+      replica: z
+        .strictObject({ vm: z.string().regex(VM_ID), point: z.ulid() })
+        .optional()
+        .describe('read in place of the backup'),
+    })
     .optional()
     .describe('set by `site restore`: what the VM gets at this site, even if it must stay off to fit'),
 })

@@ -61,7 +61,7 @@ export const FLEET_SITE_OPERATIONS = {
   },
   'fleet.order': {
     params: atSite.extend({
-      order: z.enum(['hold', 'resume', 'reset', 'recreate', 'adopt', 'release']),
+      order: z.enum(['hold', 'resume', 'reset', 'recreate', 'adopt', 'take-back', 'release']),
       dryRun: flag,
     }),
     answer: fleetSite,

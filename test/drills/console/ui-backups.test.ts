@@ -151,13 +151,12 @@ test('a repository that is gone is disconnected once its schedule has ended, and
   t.deepEqual(await mesh.ask(quay, 'backup.places'), { places: [nas] })
 })
 
-test('the whole site is backed up to a new folder, and the dialog shows its key', async (t) => {
+test("the whole site is backed up to a new folder, which the owner's key opens", async (t) => {
   const fresh = join(mesh.folder, 'fresh')
   await ui.find('Backups')
   await ui.press('main', 'Back up the site')
   await ui.inspect('site-backup')
-  await ui.submit({ backup: fresh, keep: '7d,4w' })
-  await ui.shows('dialog', /godwit-key-[^]*backed up to/)
+  t.regex(await ui.submit({ backup: fresh, keep: '7d,4w' }), /owner's key opens[^]*backed up to/)
   await until('the first backup', async () => /orders/.test(await godwit(`backup list ${fresh}`)))
   t.like(await rules(), [{ to: fresh, every: '1d', at: '02:30', keep: '7d,4w' }])
 })

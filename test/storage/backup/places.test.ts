@@ -102,11 +102,16 @@ test('the key of a stolen host opens nothing that is written later, and the new 
   const later = await save('new', 2)
 
   t.deepEqual(await list(thief), { backups: [old], unreadable: [nameOf(later)] })
+  await t.throwsAsync(
+    toPromise((done) => thief.load(nas, later, TASK, done)),
+    { message: /damaged/ },
+  )
   for (const work of [
-    (done: Done<unknown>) => thief.load(nas, later, TASK, done),
+    (done: Done<unknown>) => thief.verify(nas, [old], TASK, done),
+    (done: Done<unknown>) => thief.forget(nas, [later], done),
     (done: Done<unknown>) => thief.sweep(nas, TASK, done),
   ])
-    await t.throwsAsync(toPromise(work), { message: /damaged/ })
+    await t.throwsAsync(toPromise(work), { message: /with another key/ })
   await open(blank, renewal.key)
   t.deepEqual((await list(blank)).backups, [old, later])
   await toPromise<void>((done) => blank.load(nas, old, TASK, done))

@@ -33,7 +33,8 @@ export const SITE_RESTORE_COMMANDS: readonly Command[] = [
       },
       {
         flags: '--from-site <name>',
-        summary: "the site whose set-up comes back; default: this site's name, or the only one",
+        summary:
+          "the site whose set-up comes back, by name or id; default: this site's name, or the only one",
       },
       MAP_BRIDGE,
       { flags: '--map-pool <old=new>', summary: 'put the VMs of a pool into another pool', repeat: true },

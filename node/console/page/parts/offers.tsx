@@ -82,7 +82,7 @@ export const siteBackupOffer = (site: string): Offer => ({
   values: { at: '02:30' },
   fields: 'backup at keep drill ping replica',
   about:
-    'All VMs, containers and free volumes are backed up now and then each day, also later ones. A new repository gets a key, which the output shows. Store that key away from your hosts.',
+    "All VMs, containers and free volumes are backed up now and then each day, also later ones. The owner's key opens the backups. If the site has none yet, the output names its file. Store a copy away from your hosts.",
   keepsOutput: true,
 })
 

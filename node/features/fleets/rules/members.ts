@@ -165,6 +165,27 @@ export function adopted(target: Target, index: number, vm: SiteVm): Entry {
   return { member: { ...member, phase: 'done', has, systems: systemsIn(own, target.replace) } }
 }
 
+/**
+ * Makes a VM that was restored from its backup a member again. If its system disks are from the revision's images, it
+ * counts as up to date, and so keeps them.
+ */
+export function takenBack(target: Target, index: number, vm: SiteVm): Entry {
+  const own = specOf(vm)
+  const isSame = target.replace.every(
+    (slot) =>
+      (diskIn(own, slot)?.source?.image ?? diskIn(own, slot)?.image) === target.spec.disks[slot]?.image,
+  )
+  const { member } = adopted(target, index, vm) as { member: Member }
+  return {
+    member: isSame
+      ? {
+          ...member,
+          has: editionOf(target, { ...baseOf(member), ...(own.cloudInit && { cloudInit: own.cloudInit }) }),
+        }
+      : member,
+  }
+}
+
 /** Gives a fleet's VM the number and the checks of a revision that produces the same VM, without changing the VM. */
 export const relabelled = (member: Member, target: Target): Entry => ({
   member: {

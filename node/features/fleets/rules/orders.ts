@@ -14,6 +14,7 @@ import {
   newMember,
   reset,
   settled,
+  takenBack,
   targetOf,
 } from './members.ts'
 import { placedIn } from '../../../state/fleets/fleet-vms.ts'
@@ -38,6 +39,28 @@ const recreate: Order = (site, fleet, newVm) => {
     gone && target && { member: newMember(target, gone.index, newVm, gone.index >= fleet.head.count) },
   )
 }
+
+const adopting =
+  (join: typeof adopted): Order =>
+  (site, fleet) => {
+    const target = targetOf(fleet.head)
+    const taken = placedIn(site, fleet).map(({ member }) => member.index)
+    if (target === undefined) return ok(undefined)
+    for (let index = 0; index < target.count.max; index++) {
+      const known = fleet.members.find((each) => each.index === index && site.vms[each.vm])
+      const vm =
+        site.vms[known?.vm ?? ''] ??
+        Object.values(site.vms).find(({ name }) => name === nameOf(fleet.name, index))
+      if (vm === undefined || vm.deleting || taken.includes(index) || fleetOfVm(site, vm.id)) continue
+      if (specOf(vm).project !== target.spec.project)
+        return failed({
+          code: 'USAGE',
+          why: `${vm.name} is of project ${projectOf(vm)}, and fleet ${fleet.name} is not`,
+        })
+      return ok(known ? { member: { ...known, phase: 'done' } } : join(target, index, vm))
+    }
+    return ok(undefined)
+  }
 
 export const ORDERS = {
   hold: (_, { head }) => ok(head.isHeld ? undefined : { head: { ...head, isHeld: true } }),
@@ -68,25 +91,9 @@ export const ORDERS = {
 
   recreate,
 
-  adopt(site, fleet) {
-    const target = targetOf(fleet.head)
-    const taken = placedIn(site, fleet).map(({ member }) => member.index)
-    if (target === undefined) return ok(undefined)
-    for (let index = 0; index < target.count.max; index++) {
-      const known = fleet.members.find((each) => each.index === index && site.vms[each.vm])
-      const vm =
-        site.vms[known?.vm ?? ''] ??
-        Object.values(site.vms).find(({ name }) => name === nameOf(fleet.name, index))
-      if (vm === undefined || vm.deleting || taken.includes(index) || fleetOfVm(site, vm.id)) continue
-      if (specOf(vm).project !== target.spec.project)
-        return failed({
-          code: 'USAGE',
-          why: `${vm.name} is of project ${projectOf(vm)}, and fleet ${fleet.name} is not`,
-        })
-      return ok(known ? { member: { ...known, phase: 'done' } } : adopted(target, index, vm))
-    }
-    return ok(undefined)
-  },
+  adopt: adopting(adopted),
+
+  'take-back': adopting(takenBack),
 
   release(site, fleet) {
     const all = placedIn(site, fleet)

@@ -82,7 +82,11 @@ export const FLEET_ROWS = {
   }),
   'unrestored-fleet': row<FleetSiteView>({
     level: 'act',
-    of: fleetSites(({ cause, contact }) => contact === 'reachable' && cause?.code === 'awaits-restore'),
+    // The site's report follows its restored VMs only after some seconds.
+    of: (known) =>
+      fleetSites(({ cause, contact }) => contact === 'reachable' && cause?.code === 'awaits-restore')(
+        known,
+      ).filter(({ fleet, site }) => !known.vms.some((vm) => vm.site === site && vm.name === fleet)),
     isApart: true,
     title: (all) => `A fleet has no VMs at ${sitesOf(all)}`,
     text: ([{ fleet, site }]) =>

@@ -17,6 +17,7 @@ import { FLEET_ROWS } from './fleet-rows.ts'
 import { HOST_ROWS } from './host-rows.ts'
 import { IMAGE_ROWS } from './image-rows.ts'
 import { INGRESS_ROWS } from './ingress-rows.ts'
+import { RESTORE_ROWS } from './restore-rows.ts'
 import { LEFT_BEHIND } from './left-behind.ts'
 import { TAKEOVER_ROWS } from './overdue-takeovers.ts'
 import { PEER_ROWS } from './peer-rows.ts'
@@ -43,6 +44,7 @@ const rows = {
   ...LOST_DATA,
   ...DROPPED_VMS,
   ...LEFT_BEHIND,
+  ...RESTORE_ROWS,
   ...PROTECTION_ROWS,
   ...INGRESS_ROWS,
   ...IMAGE_ROWS,

@@ -68,7 +68,7 @@ function* takeBack(context: Context, { isHeld, name, vms: names }: SavedFleet): 
       check: `godwit fleet status ${name}`,
     })
   const vms = Object.values(site.state.vms).filter((vm) => names.includes(vm.name))
-  if (vms.length > 0) yield* askHere(context, 'fleet.order', { name, order: 'adopt', dryRun: false })
+  if (vms.length > 0) yield* askHere(context, 'fleet.order', { name, order: 'take-back', dryRun: false })
   const isWhole = vms.length === names.length && vms.every((vm) => specOf(vm).barred === undefined)
   const order = isHeld || !isWhole ? 'hold' : 'resume'
   yield* askHere(context, 'fleet.order', { name, order, dryRun: false })

@@ -168,6 +168,12 @@ function laptopSteps(context: Context, saved: SavedEntry, { laptopKeys, setup }:
     const needsFile = (why: string): never =>
       refuse({ code: 'USAGE', why: `${why}, so it needs a new file`, next: again })
     if (agreement.mesh.state.removed?.[saved.host]?.isStolen) needsFile('its host was stolen')
+    if (Object.keys(laptopKeys ?? {}).length === 0)
+      refuse({
+        code: 'USAGE',
+        why: "it needs the owner's key, or a new file",
+        next: `the same command with that key, or ${again}`,
+      })
     const secret =
       laptopKeys?.[`${saved.host} ${saved.network}`] ?? needsFile("the backup lacks its host's key")
     const held = reclaimed(

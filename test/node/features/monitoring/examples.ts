@@ -299,6 +299,8 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     ],
   },
+  'unfinished-restore': { ...known({}), isRestoring: true },
+  'unreleased-vm': { ...known({}), unreleased: [{ name: 'web', site: 'harbour' }] },
   'left-behind': {
     ...known({}),
     leftBehind: [

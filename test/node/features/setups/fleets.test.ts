@@ -36,6 +36,7 @@ async function isBack(t: ExecutionContext, lab: Homelab, file: string, at: strin
   const { id, name, origin } = lab.vm('till', at)
   t.truthy(origin, 'the VM is from its backup')
   t.true(lab.running().includes('home/till'))
+  t.is(lab.cluster.host(at).disks.renewalOf(id), undefined, 'it has kept its restored system disk')
   const sealed = lab.cluster.host(at).userData.get(id) ?? ''
   lab
     .context(at)

@@ -221,6 +221,80 @@ test.serial('a site comes back into the mesh that has survived it, whose set-up 
   t.like(specOf(lab.vm('db', 'home-2')).protect?.backups, [{ via: 'home/home-2' }])
 })
 
+test.serial('a newer replica in the surviving mesh wins over the backup', async (t) => {
+  const lab = new Homelab(t, 1, [{ name: 'parents', peers: 3 }, HOME])
+  for (const line of [
+    'image import base /base --format raw',
+    'vm create web --image base',
+    'site protect --replica parents --rpo 10s --backup /nas',
+  ])
+    await lab.type(line, 0, 'home-1')
+  lab.run(180_000)
+  writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
+  const { id } = lab.vm('web', 'home-1')
+  lab.cluster.host('home-1').cutPower()
+  lab.run(60_000)
+  const held = lab.cluster
+    .hostsOf('parents')
+    .flatMap(({ node }) => node?.context.points.holdings.of(id) ?? [])
+  const newest = held
+    .map(({ point }) => point)
+    .toSorted((a, b) => a.atMs - b.atMs)
+    .at(-1)
+  await lab.type('peer remove home/home-1 --force --yes')
+  await lab.type('site remove home --force --yes')
+  const box = lab.cluster.add({ ...lab.cluster.host('home-1').terms, name: 'home-2', ...realKeys('box') })
+  box.abilities = ABILITIES
+  lab.cluster.join(box, lab.cluster.host('parents-1'), () => {})
+  lab.run(30_000)
+  t.regex(await lab.type(RESTORE, 0, 'home-2'), /web +restore .*from a replica, which is newer/)
+  const jobs = lab.context('home-2').jobs.list()
+  t.is(
+    jobs.find(({ kind, subject }) => kind === 'backup-restore' && subject === 'web')?.result['point'],
+    newest?.id,
+  )
+  t.deepEqual(lab.running(), ['home/web'])
+})
+
+test.serial(
+  'after a rehearsal beside the live site, the owner has to say which site comes back',
+  async (t) => {
+    const live = await furnished(t)
+    const rehearsal = blankAfter(t, live)
+    await rehearsal.type(RESTORE)
+    rehearsal.run(60_000)
+    live.run(rehearsal.world.nowMs - live.world.nowMs + 60_000)
+    await live.type('vm backup db --to /nas')
+    const lab = new Homelab(t, 3, [HOME])
+    lab.inherit(live)
+    const { site } = live.context().config.identity
+    t.regex(await lab.type(RESTORE, 2), new RegExp(`several sites named home.*--from-site ${site} or`, 's'))
+    const { items } = JSON.parse(
+      await lab
+        .type(`${RESTORE} --from-site ${site} --dry-run --json`)
+        .then((said) => said.slice(said.indexOf('{'))),
+    ) as { items: RestoreStep[] }
+    const newest = live.cluster.places
+      .backupsIn('/nas')
+      .findLast(({ point }) => point.vm === live.vm('db').id)
+    t.is(Date.parse(items.find(({ name }) => name === 'db')?.from ?? ''), newest?.point.atMs ?? 0)
+  },
+)
+
+test.serial('a held VM is not released before it has its secrets', async (t) => {
+  const old = await furnished(t, [HOME, PARENTS])
+  await old.type('vm protect app --replica parents')
+  old.run(60_000)
+  const lab = blankAfter(t, old)
+  writeFileSync(join(lab.folder, 'nas.key'), await old.type('backup key /nas'))
+  await lab.type('site restore /nas --key-file nas.key', 7)
+  t.regex(await lab.type('site release'), /no VM of this site waits/)
+  await lab.type(RESTORE)
+  t.regex(await lab.type('status'), /Restored, but held: app.*godwit site release/s)
+  await lab.type('site release')
+  t.deepEqual(lab.running(), ['home/app', 'home/db'])
+})
+
 test.serial('the laptops of a stolen host do not come back', async (t) => {
   const lab = new Homelab(t, 1, [{ name: 'parents', peers: 3 }, HOME])
   const type = lab.type.bind(lab)
@@ -249,10 +323,10 @@ test.serial("the repository's own key restores all but what is sealed for the ow
     /cloud \(10\.155\.80\.0\/22\).*site restore/s,
   )
   const said = await lab.type('site restore /nas --key-file nas.key', 7)
-  t.regex(said, /laptop anna: .*needs a new file/)
+  t.regex(said, /laptop anna: .*needs the owner's key/)
   t.regex(said, /vm app: .*secrets/)
   t.deepEqual(lab.running(), ['home/db'])
-  t.regex(await lab.type('status'), /restore of this site has not ended/)
+  t.regex(await lab.type('status'), /!! The restore of home has not ended/)
   await lab.type(RESTORE)
   t.deepEqual(lab.running(), ['home/app', 'home/db'])
   t.deepEqual(networkAt(lab), networkAt(old))
