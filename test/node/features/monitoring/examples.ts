@@ -299,8 +299,6 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     ],
   },
-  'unfinished-restore': { ...known({}), isRestoring: true },
-  'unreleased-vm': { ...known({}), unreleased: [{ name: 'web', site: 'harbour' }] },
   'left-behind': {
     ...known({}),
     leftBehind: [
@@ -315,6 +313,8 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     ],
   },
+  'unfinished-restore': { ...known({}), isRestoring: true },
+  'unreleased-vm': { ...known({}), unreleased: [{ name: 'web', site: 'harbour' }] },
   'unsynced-copy': copy('out-of-sync', because('disk-full', 'the disk of heron is full')),
   'paused-protection': known(
     vmWith({
