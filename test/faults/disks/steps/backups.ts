@@ -123,7 +123,7 @@ export const BACKUP_STEPS: Steps = {
       await world.type(`site protect --backup ${repository} --every 1m`, writer)
       await patiently(`a backup of ${name}`, async () => (await count()) > before)
       await world.type('site protect --no-backups --yes', writer)
-      await world.type(`volume delete ${name} --yes`)
+      await world.type(`volume delete ${name} --purge --yes`)
       for (const host of world.harbour) await world.type('image prune --yes', host)
       await world.type(`volume restore ${name} --from ${repository}`, world.dice.pick(world.hosts))
       await createContainer(world, world.dice.pick(world.harbour), { name, expected })
