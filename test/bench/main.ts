@@ -79,7 +79,7 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     load: async () => (await import('./placement.ts')).placement,
   },
   protect: {
-    what: 'recovery points: the cost of one, the age of a replica, backups beside restic and borg',
+    what: 'recovery points: the cost of one, the age of a replica, backups beside restic and borg; --case office: 60 VMs at five shops',
     load: async () => (await import('./protect.ts')).protect,
   },
   partial: {

@@ -1,6 +1,7 @@
 /** Recovery points: what one costs, how old the one at another site is, and how long a restore takes. */
 import { type Bench, type Row, lower } from './bench.ts'
 import { measureBackup } from './protect/backup.ts'
+import { office } from './protect/office.ts'
 import { measurePause } from './protect/pause.ts'
 import { replica } from './protect/replica.ts'
 import { measureRound } from './protect/round.ts'
@@ -44,6 +45,7 @@ const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
       lower('backup, pages', '30 daily points over the first', pages.daysRatio, 'x', { aim: 2 }),
     ]
   },
+  office: ({ print, quick }) => office(quick ? 6 : 20, print),
   replica: ({ print, quick }) => replica(quick ? 60 : 300, print),
 }
 
