@@ -401,7 +401,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     {},
     { state: 'left', why: 'use `godwit fleet adopt till`', cause: { code: 'outside-fleet' } },
   ),
-  'unrestored-fleet': fleet({}, { state: 'held', cause: { code: 'awaits-restore' } }),
+  'unrestored-fleet': { ...fleet({}, { state: 'held', cause: { code: 'awaits-restore' } }), vms: [] },
   'outdated-site': fleet(
     {},
     { contact: 'outdated', why: 'install godwit 1.4.0 (feature level 30) or newer on all its hosts' },
