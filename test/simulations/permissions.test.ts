@@ -463,9 +463,9 @@ test.serial(
     )
     // Its connections last another second, so that it receives answers to earlier requests.
     const all = Object.entries(SERVED).map(([method, [params]]) => question(method, params))
-    // In halves, because a peer takes only so many requests at once.
-    for (const half of [all.slice(0, all.length / 2), all.slice(all.length / 2)])
-      t.deepEqual(new Set(rpc('cc-1', ASK, half)), new Set(['NOT_ADMITTED']))
+    // The requests go in batches, because a peer takes only so many at once.
+    for (let at = 0; at < all.length; at += 50)
+      t.deepEqual(new Set(rpc('cc-1', ASK, all.slice(at, at + 50))), new Set(['NOT_ADMITTED']))
     const drain = meshCommand.encode({ kind: 'peer-drain', peer: victim, draining: true })
     t.is(proposes('cc-1', 'mesh', drain), 'NOT_ADMITTED')
     mesh.run(3_000)
