@@ -28,6 +28,13 @@ export type Batch = {
 }
 
 /**
+ * Returns the size of batches while this many downloads run. The decoder of a batch holds all of it in memory until its last
+ * part has arrived, so more than two downloads share the memory of two. A quarter of the full size costs a tenth more bytes.
+ */
+export const batchBytesAmong = (downloads: number): number =>
+  BATCH_BYTES_MAX * Math.max(1 / 4, Math.min(1, 2 / downloads))
+
+/**
  * Groups the chunks into batches, in order. Chunks without missing blocks are in no batch. A chunk that is larger than
  * `batchBytes` gets a batch of its own.
  */

@@ -42,6 +42,7 @@ import { type AskedBatch, DeltaPace } from '../block-dedup/delta-pace.ts'
 import { type Method, methodOf, LinkRate, RATE_BYTES_MIN } from '../block-dedup/cost-benefit.ts'
 
 type Callbacks = {
+  batchBytes(): number
   send(peer: PeerId, request: BlockRequest): void
   /** Sets the most chunks whose missing blocks may be fetched from this source at once. */
   setCapacity(peer: PeerId, chunks: number): void
@@ -341,7 +342,7 @@ export class BlockFetch {
     for (const chunk of chunks)
       if (literalBytes(chunk.plan.lacking, chunk.chunkBytes) === 0)
         source.assembly.add(chunk, new Uint8Array())
-    source.batches.push(...batchesOf(chunks))
+    source.batches.push(...batchesOf(chunks, this.#callbacks.batchBytes()))
     this.#requestBatch(source)
     this.#requestPrints(source)
   }

@@ -57,6 +57,8 @@ type Callbacks = {
   readonly complete: CompleteImages
   /** Returns this download's share of the memory for chunks. */
   bytesMax(): number
+  /** Returns the most bytes of blocks that this download may request in one batch. */
+  batchBytes(): number
   /** Called for each stored chunk. `isCopy` is true if the chunk came from a peer of this site. */
   chunkStored(index: number, id: ChunkId, isCopy: boolean): void
   /** Returns whether a guest is reading the image of any download of this peer. */
@@ -503,6 +505,7 @@ export class Download {
       },
       { ...this.#ports, ...blocks },
       {
+        batchBytes: () => this.#callbacks.batchBytes(),
         send: (peer, request) => this.#channels.get(peer)?.conversation?.ask(request),
         setCapacity: (peer, chunks) => this.#step({ kind: 'block-capacity', peer, chunks }),
         assembled: (peer, index, frame, wireBytes) =>

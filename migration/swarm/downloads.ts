@@ -9,6 +9,7 @@ import {
   DOWNLOADS_QUEUED_MAX,
 } from '../../protocols/limits.ts'
 import { failed } from '../../protocols/outcome.ts'
+import { batchBytesAmong } from '../block-dedup/batch.ts'
 import { CompleteImages } from './complete-images.ts'
 import { Download } from './download.ts'
 import { nextDownload } from './download-queue.ts'
@@ -74,6 +75,7 @@ export class Downloads {
       complete: this.complete,
       bytesMax: () =>
         Math.min(DOWNLOAD_BYTES_MAX, Math.max(SHARE_BYTES_MIN, DOWNLOADS_BYTES_MAX / this.#downloads.size)),
+      batchBytes: () => batchBytesAmong(this.#downloads.size),
       chunkStored: (index, id, isCopy) => this.#chunkStored(image, index, id, isCopy),
       isAnyRead: () => this.#downloads.values().some((each) => each.download.isRead),
       isBanned: (peer) => this.#isBanned(peer),

@@ -1,5 +1,10 @@
 import test from 'ava'
-import { batchesOf, dictionaryOf, type Planned } from '../../../migration/block-dedup/batch.ts'
+import {
+  batchBytesAmong,
+  batchesOf,
+  dictionaryOf,
+  type Planned,
+} from '../../../migration/block-dedup/batch.ts'
 import type { Copy } from '../../../migration/block-dedup/wanted-blocks.ts'
 import { LinkRate, methodOf } from '../../../migration/block-dedup/cost-benefit.ts'
 import { BATCH_CHUNKS_MAX, DICTIONARY_CHUNKS_MAX } from '../../../protocols/limits.ts'
@@ -89,4 +94,11 @@ test('parts that waited for a busy downloader do not make the link look faster',
   const rate = new LinkRate()
   for (let part = 0; part < 5; part++) rate.addPart(part === 0, 250_000, 1_000, 400)
   t.is(rate.bytesPerS(1), 2_500_000)
+})
+
+test('many downloads at once get smaller batches, and two keep the full size', (t) => {
+  t.deepEqual(
+    [1, 2, 4, 8, 64].map((downloads) => batchBytesAmong(downloads) / MIB),
+    [16, 16, 8, 4, 4],
+  )
 })
