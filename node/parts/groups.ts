@@ -336,6 +336,12 @@ export class Groups {
       outranks: (group, heard, own) =>
         outranks(this.agreement.mesh.state.generations?.[this.siteOf(group) ?? ''], heard, own),
       isOfGroup: (group, peer) => this.#isOfGroup(group, peer),
+      isOfFormerSite: ({ name, state }) => {
+        const { removed = {}, sites } = this.agreement.mesh.state
+        const hosts = Object.keys(state.hosts)
+        const isGone = (host: PeerId): boolean => removed[host] !== undefined && !sites[removed[host].site]
+        return this.siteOf(name) !== undefined && hosts.length > 0 && hosts.every(isGone)
+      },
       following: this.followers,
       voters: this.voters,
     })

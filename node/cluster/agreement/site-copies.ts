@@ -5,6 +5,7 @@
  *   (none) ──the leader of that site asks this peer to keep one──▶ kept: follows any peer of that site
  *   kept ──the copy is fresh, and the log does not name this peer──▶ deleted with its records
  *   kept ──the site's leader refuses this peer the log: it was replaced while it was away──▶ deleted with its records
+ *   kept ──its site was removed, and a new site has the name──▶ deleted with its records
  *   kept ──the log names this peer as the site's witness──▶ votes while the site needs it (protocols/roles/witnesses.ts)
  *   kept ──the site is lost; `raft recover --group site/NAME` here, with the peer stopped──▶ leads, as the only voter
  *   leads ──a host of the site returns──▶ that host learns, catches up and votes; then this peer leaves (voter-selection.ts)
@@ -41,6 +42,8 @@ type Dependencies = {
   outranks(group: string, heard: number, own: number): boolean
   /** Whether a peer belongs to the site of a group. */
   isOfGroup(group: string, peer: PeerId): boolean
+  /** Whether a copy is the log of a removed site whose name a new site has taken. */
+  isOfFormerSite(copy: SiteGroup): boolean
   readonly following: Pick<LogFollowers, 'add' | 'drop' | 'followed'>
   /**
    * Voter selection, which a copy of another site's log needs because this peer may become the leader of that site's
@@ -74,7 +77,10 @@ export class SiteCopies {
         if (this.#tasks.isStopped) return reply(failed({ code: 'STOPPING', peer: identity.peerName }))
         if (!this.#deps.isOfGroup(group, from))
           return reply(failed({ code: 'NOT_FOUND', what: 'group', name: group }))
-        if (kind === 'keep') this.#open(group)
+        // A group is named after its site, so a copy from a former site would be continued with the new site's entries.
+        const held = this.#groups.get(group)
+        if (held !== undefined && this.#deps.isOfFormerSite(held)) this.#delete(held)
+        else if (kind === 'keep') this.#open(group)
         reply(ok(copyAnswer.encode(this.#answer(group))))
       },
     })
@@ -140,6 +146,7 @@ export class SiteCopies {
    * refuses to serve the log.
    */
   #isNeeded(group: SiteGroup): boolean {
+    if (this.#deps.isOfFormerSite(group)) return false
     const { peer } = this.#identity
     const { ageMs, isDismissed } = this.#deps.following.followed(group.name)
     // If the other site's leader refuses to serve its log, this peer drops its copy of that log even if it is a member,

@@ -57,6 +57,7 @@ function holderOf(network: SimNetwork, index: 0 | 1): SiteCopies {
     own: { uplink: '', noVote: false, power: () => 'mains' },
     outranks: (_group, heard, own) => heard > own,
     isOfGroup: () => true,
+    isOfFormerSite: () => false,
     hasLimitedSites: () => false,
     following: {
       add: () => {},
