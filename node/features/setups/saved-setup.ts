@@ -56,7 +56,7 @@ export function* savedSetup(
   if (chosen === undefined) refuseChoice(path, wanted ?? '', names, all.length > 0)
   if (own === undefined && named.length > 1) {
     const { backups } = yield* repository.list()
-    const lives = named.map(({ record, version }): Life => {
+    const lives = named.map(({ mesh, record, version }): Life => {
       const { hosts = [], vms = [] } = siteRecord.safeParse(record).data ?? {}
       const ofVms = backups.filter(({ point }) => vms.some(({ id }) => id === point.vm))
       const times = [
@@ -64,7 +64,13 @@ export function* savedSetup(
         ...versions.flatMap((each) => (each.site === version.site ? each.atMs : [])),
       ]
       const endMs = times.reduce((max, ms) => (ms <= atMs ? Math.max(max, ms) : max), 0)
-      return { id: version.site, hosts: hosts.map(({ name }) => name), beganMs: beganMs(version.site), endMs }
+      return {
+        id: version.site,
+        mesh,
+        hosts: hosts.map(({ name }) => name),
+        beganMs: beganMs(version.site),
+        endMs,
+      }
     })
     refuseRivals(chosen.site, lives)
   }
@@ -85,23 +91,28 @@ export function* savedSetup(
 /** One site of a name, with the times at which it has first and last written to the repository. */
 type Life = {
   readonly id: string
+  readonly mesh: string
   readonly hosts: string[]
   readonly beganMs: number
   readonly endMs: number
 }
 
 /**
- * Refuses to guess if an earlier site went on writing after the last one had begun. The last one is then a rehearsal of
- * a restore, or has replaced a site that was not lost.
+ * Refuses to guess if the last site may be a rehearsal of a restore, or may have replaced a site that was not lost. That
+ * is so if an earlier site went on writing after it had begun, or was the last of its name in another mesh.
  */
 function refuseRivals(site: string, lives: readonly Life[]): void {
   const last = lives.at(-1) as Life
-  const rivals = lives.filter((each) => each === last || each.endMs > last.beganMs)
-  if (rivals.length === 1) return
-  const described = rivals.map(
-    ({ endMs, hosts, id }) => `${id} on ${listed(hosts)}, until ${new Date(endMs).toISOString()}`,
+  const rivals = lives.filter(
+    (each) => each === lives.findLast(({ mesh }) => mesh === each.mesh) || each.endMs > last.beganMs,
   )
-  const why = `several sites named ${site} have written backups at the same time: ${described.join('; ')}`
+  if (rivals.length === 1) return
+  const time = (ms: number): string => new Date(ms).toISOString()
+  const described = rivals.map(
+    ({ beganMs, endMs, hosts, id }) =>
+      `${id} on ${listed(hosts)}, from ${time(beganMs)} until ${time(endMs)}`,
+  )
+  const why = `several sites named ${site} have written backups, and a later one may be only a rehearsal: ${described.join('; ')}`
   refuse({
     code: 'USAGE',
     why,

@@ -281,6 +281,17 @@ test.serial(
   },
 )
 
+test.serial('a rehearsal is not taken for the site that has written nothing since', async (t) => {
+  const live = await furnished(t)
+  const rehearsal = blankAfter(t, live)
+  await rehearsal.type(RESTORE)
+  rehearsal.run(60_000)
+  const lab = new Homelab(t, 3, [HOME])
+  lab.inherit(live)
+  const { site } = live.context().config.identity
+  t.regex(await lab.type(RESTORE, 2), new RegExp(`only a rehearsal.*--from-site ${site} or`, 's'))
+})
+
 test.serial('a held VM is not released before it has its secrets', async (t) => {
   const old = await furnished(t, [HOME, PARENTS])
   await old.type('vm protect app --replica parents')
