@@ -86,7 +86,7 @@ export async function openRepository(
   const opened = await open()
   if (opened.isReplaced)
     session.warn([
-      `the key of ${path} was replaced, and this peer's key opens only earlier backups. It takes the later ones for damaged, which they are not: give the owner's key to --key-file`,
+      `the key of ${path} was replaced, and this peer's key opens only earlier backups: give the owner's key to --key-file`,
     ])
   const needsOwner = writes && opened.key !== '' && opened.isSealed !== true
   const { isSealed, key } = needsOwner && (await nameFirstOwner(session)) ? await open() : opened

@@ -317,10 +317,11 @@ const allIn = ({ backups, volumes = [] }: Answer<'backup.list'>) => [...backups,
 
 async function list(session: Session): Promise<number> {
   const path = placeOf(session, session.word('place'))
-  await openRepository(session, path, false)
+  const { isReplaced } = await openRepository(session, path, false)
+  const fault = isReplaced ? 'cannot be read with this key' : 'is damaged'
   return showOrWatch(session, 'backup', async () => {
     const { asOf, value } = await session.ask('backup.list', { path, name: session.words['vm'] })
-    return { asOf, value: allIn(value), warnings: value.unreadable.map((name) => `${name} is damaged`) }
+    return { asOf, value: allIn(value), warnings: value.unreadable.map((name) => `${name} ${fault}`) }
   })
 }
 

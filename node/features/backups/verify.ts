@@ -1,7 +1,7 @@
 /** Reads backups in full, to show that they can be restored: for `backup verify`, and before a drill. */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { failed, must, ok, refuseIf } from '../../../protocols/outcome.ts'
+import { failed, must, ok, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Listing, Verified } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
@@ -28,6 +28,8 @@ export const BACKUP_VERIFICATION = {
       for (const vm of [...unreadable.map(vmOfRecord), ...context.findings.vms()]) vms.add(vm)
     return yield* startJob(context, { kind: 'backup-verify', subject: path }, function* (job) {
       const read = yield* attempt(repositoryAt(context, path).verify(backups, taskOf(job)))
+      // A key that does not fit says nothing about the backups.
+      if (!read.ok && read.failure.code === 'BACKUP_KEY') refuse(read.failure)
       for (const vm of vms) {
         const own = ofVm(listing, vm)
         const damage = read.ok ? damageIn(path, own, read.value) : read.failure
