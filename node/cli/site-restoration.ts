@@ -194,8 +194,8 @@ async function sealAnew(restore: Restore, { id, name }: Plan['vms'][number]): Pr
 const opened = ({ owner }: Restore, envelope: string): SecretValues =>
   (owner && unseal(envelope, owner)) ??
   usage(
-    owner ? "its secrets are sealed for another owner's key" : "its secrets need the owner's key",
-    'the same command with that key',
+    owner ? "its secrets are not sealed for this owner's key" : "its secrets need the owner's key",
+    'the same command with the key that the site had; or seal them anew with godwit apply, and then the same command',
   )
 
 /** Seals the values of an envelope that the owner can open for this site, and for the escrow site if the mesh has it. */

@@ -21,6 +21,7 @@ export function explainSpare(plan: Plan): string[] {
   if (hasNoLog)
     lines.push(
       `no peer has a copy of the log of ${site}: the site starts with an empty one, and VMs come back as forks, under new ids`,
+      "the site's rule for replicas and backups, its policy and its state of each fleet are lost with that log; godwit site restore on the spare brings them back from a backup",
     )
   else if (vms.length === 0) lines.push(`${host} has no VMs`)
   if (vms.length > 0)

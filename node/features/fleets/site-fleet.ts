@@ -144,7 +144,10 @@ function* look(own: Memory): Routine<Rest> {
     const why = `it cannot fetch the revision: ${describeFailure(unread)}`
     shown = { ...report, target: newestNumber(listed), state: 'blocked', why, code: 'other' }
   } else if (report.state === 'held') {
-    const isEmpty = fleet.members.length === 0 && awaitsRestore(own.context)
+    const hasForks = Object.values(site.state.vms).some(
+      ({ name, origin }) => origin && name.startsWith(own.name),
+    )
+    const isEmpty = fleet.members.length === 0 && (hasForks || awaitsRestore(own.context))
     shown = { ...report, target: offer?.revision ?? report.target, ...(isEmpty && AWAITING) }
   } else if (failure !== undefined) {
     const isBlocked = update?.kind !== 'confirm' && report.state !== 'failed'

@@ -88,11 +88,14 @@ function* commitTarget(own: Leader, fleet: SiteFleet, target: NonNullable<Head['
 }
 
 /**
- * Returns whether this site's VMs may still come from a backup: its restore is unfinished, or it is empty and has the
- * name of a site that was given up with its VMs. A fleet would put blank VMs in their place.
+ * Returns whether this site's VMs may still come back: its restore is unfinished, a spare brings them as forks, or it is
+ * empty and has the name of a site that was given up with its VMs. A fleet would put blank VMs in their place.
  */
 export function awaitsRestore({ agreement: { mesh, site }, config }: Context): boolean {
   const { restore, vms } = site.state
+  const { peers, spares = {} } = mesh.state
+  const isHere = (peer = ''): boolean => peers[peer]?.site === config.identity.site
+  if (Object.values(spares).some(({ forks = [], peer }) => forks.length > 0 && isHere(peer))) return true
   if (restore !== undefined) return restore === 'unfinished'
   const isHeir = Object.values(mesh.state.removed ?? {}).some(
     ({ lostSite }) => lostSite === config.identity.siteName,

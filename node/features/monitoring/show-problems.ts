@@ -103,7 +103,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
     whyNotInherited(context) === undefined,
   ),
   lostVolumes: findLostVolumes(context),
-  isRestoring: context.agreement.site.state.restore === 'unfinished',
+  restore: context.agreement.site.state.restore,
   unreleased: Object.values(context.agreement.site.state.vms).flatMap((vm) =>
     wantedAtRelease(specOf(vm).barred) ? { name: vm.name, site: status.site } : [],
   ),

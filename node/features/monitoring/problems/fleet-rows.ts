@@ -86,11 +86,14 @@ export const FLEET_ROWS = {
     of: (known) =>
       fleetSites(({ cause, contact }) => contact === 'reachable' && cause?.code === 'awaits-restore')(
         known,
-      ).filter(({ fleet, site }) => !known.vms.some((vm) => vm.site === site && vm.name === fleet)),
+      ).filter(
+        ({ fleet, site }) =>
+          known.restore === undefined || !known.vms.some((vm) => vm.site === site && vm.name === fleet),
+      ),
     isApart: true,
     title: (all) => `A fleet has no VMs at ${sitesOf(all)}`,
     text: ([{ fleet, site }]) =>
-      `${site} was lost with its VMs, so fleet ${fleet} is held there. If the site has backups, godwit site restore on its host brings the VMs back with their data.`,
+      `${site} was lost with its VMs, so fleet ${fleet} is held there. If the site has backups, godwit site restore on its host gives the fleet its VMs back, with their data.`,
     next: fleetCommand('resume'),
     does: () => 'let the fleet create blank VMs instead',
   }),

@@ -5,7 +5,7 @@ import type { PeerName } from '../../../toolkit/lookup.ts'
 export const RESTORE_ROWS = {
   'unfinished-restore': row<string>({
     level: 'act',
-    of: ({ isRestoring, status }) => (isRestoring ? [status.site] : []),
+    of: ({ restore, status }) => (restore === 'unfinished' ? [status.site] : []),
     title: ([site]) => `The restore of ${site} has not ended`,
     text: () =>
       "VMs may be missing or off, and the site's set-up is not backed up meanwhile. Repeat godwit site restore for the rest.",

@@ -52,8 +52,8 @@ export type Known = {
   readonly dropped?: readonly DroppedVm[]
   /** Returns the backups in the rule of a site, as far as this peer has that site's log. */
   readonly backupsOfSite?: (site: string) => readonly { readonly to: string; readonly via: string }[]
-  /** Whether the restore of this site is unfinished. */
-  readonly isRestoring?: boolean
+  /** How far the restore of this site has come, until the owner confirms it. */
+  readonly restore?: 'unconfirmed' | 'unfinished' | undefined
   /** The VMs of this site that wait for `site release`. */
   readonly unreleased?: readonly PeerName[]
   readonly leftBehind?: readonly LeftBehind[]

@@ -12,7 +12,7 @@ import { askHere } from '../../../toolkit/ask.ts'
 import { wantedAtRelease } from '../../../vm/restore-bars.ts'
 import { specOf } from '../../../vm/spec/stored-spec.ts'
 import type { Context } from '../context.ts'
-import { byHand, kept, part, toRestore } from '../part.ts'
+import { byHand, kept, part, type Restoring, toRestore } from '../part.ts'
 
 /** The time in which the site's leader reads a revision that was just published. */
 const TARGET_MS = 60_000
@@ -46,15 +46,16 @@ export const FLEETS = part({
         return isListed
           ? kept('fleet', name)
           : byHand('fleet', name, 'it needs a signature: godwit apply with its files')
-      const isOwnSetup = restoring.setup.siteId === context.config.identity.site
-      if (isOwnSetup || isBack(context, fleet)) return kept('fleet', name)
+      if (isBack(context, fleet, restoring)) return kept('fleet', name)
       return toRestore('fleet', name, '', () => takeBack(context, fleet))
     }),
 })
 
-function isBack({ agreement: { site } }: Context, { name }: SavedFleet): boolean {
-  const fleet = fleetAt(site.state, name)
-  return fleet.members.length > 0 && !fleet.head.isHeld
+/** A site that has written the set-up itself still has the fleet, unless a spare had to start with an empty log. */
+function isBack({ agreement, config }: Context, { name, vms }: SavedFleet, { setup }: Restoring): boolean {
+  const { head, members } = fleetAt(agreement.site.state, name)
+  if (setup.siteId === config.identity.site) return members.length > 0 || vms.length === 0
+  return members.length > 0 && !head.isHeld
 }
 
 /** Gives the restored VMs to their fleet. It stays held while one of them is missing or must stay off. */

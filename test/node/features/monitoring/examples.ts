@@ -313,7 +313,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     ],
   },
-  'unfinished-restore': { ...known({}), isRestoring: true },
+  'unfinished-restore': { ...known({}), restore: 'unfinished' },
   'unreleased-vm': { ...known({}), unreleased: [{ name: 'web', site: 'harbour' }] },
   'unsynced-copy': copy('out-of-sync', because('disk-full', 'the disk of heron is full')),
   'paused-protection': known(

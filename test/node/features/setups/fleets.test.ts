@@ -2,6 +2,10 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
+import { unseal } from '../../../../node/vm/user-data/envelope.ts'
+import { ownerKeyIn } from '../../../../node/vm/user-data/owner-key.ts'
+import { decodeToken } from '../../../../protocols/join/token.ts'
+import { must } from '../../../../protocols/outcome.ts'
 import { realKeys } from '../../../../simulator/peer-keys.ts'
 import { ABILITIES } from '../../../pairs/simulated.ts'
 import { Homelab, SECRET } from './homelab.ts'
@@ -57,8 +61,8 @@ test.serial('a fleet comes back in a new mesh with its image, its secrets and it
   await lab.type('vm create other --image till-1.0')
 })
 
-async function rejoined(t: ExecutionContext) {
-  const lab = new Homelab(t, 1, [{ name: 'parents', peers: 3 }, HOME])
+async function rejoined(t: ExecutionContext, peers = 3) {
+  const lab = new Homelab(t, 1, [{ name: 'parents', peers }, HOME])
   const file = fleetFor(['home', 'parents'])
   await protectedFleet(lab, file)
   lab.cluster.host('home-1').cutPower()
@@ -80,8 +84,58 @@ test.serial(
     t.regex(await lab.type('status'), /A fleet has no VMs at home.*godwit fleet resume till --site home/s)
     await lab.type(RESTORE, 0, 'home-2')
     await isBack(t, lab, file, 'home-2')
+    const copies = lab.cluster.hosts.flatMap(({ node }) => node?.context.copies.get('site/home') ?? [])
+    t.deepEqual(
+      copies.map(({ state }) => state),
+      [lab.context('home-2').agreement.site.state],
+      "the copy of the former site's log has given way to one of the new site's",
+    )
   },
 )
+
+test.serial('a site that has joined again under its name gets a copy of its log at once', async (t) => {
+  const { lab } = await rejoined(t, 1)
+  const { hosts } = lab.context('home-2').agreement.site.state
+  t.deepEqual(lab.context('parents-1').copies.get('site/home')?.state.hosts, hosts)
+})
+
+test.serial('a spare that has found no log gets its fleet back with site restore', async (t) => {
+  const lab = new Homelab(t, 1, [{ name: 'parents', peers: 1 }, HOME])
+  const file = fleetFor(['home'])
+  await lab.type('site protect --replica parents --share-secrets', 0, 'home-1')
+  await protectedFleet(lab, file)
+  lab.cluster.host('home-1').cutPower()
+  lab.run(60_000)
+  const { copies } = lab.context('parents-1')
+  copies.get = () => undefined
+  const said = await lab.type('token create --replaces home/home-1 --force --yes')
+  t.regex(said, /rule for replicas and backups.* are lost with that log/)
+  const box = lab.cluster.add({ ...lab.cluster.host('home-1').terms, name: 'box', ...realKeys('box') })
+  box.abilities = ABILITIES
+  lab.cluster.joinWith(box, must(decodeToken(said.trim().split('\n').at(-1) ?? '')), { unanswered: [] }, must)
+  lab.run(90_000)
+  t.regex(await lab.type('status', 0, 'box'), /fleet till is held there.*godwit site restore/s)
+  await lab.type(RESTORE, 0, 'box')
+  await isBack(t, lab, file, 'box')
+})
+
+test.serial("a leader that has joined after a fleet's sealing saves its secrets for the owner", async (t) => {
+  const old = new Homelab(t, 1, [HOME])
+  const file = fleetFor(['home'])
+  await old.type('image import till-1.0 /base --format raw')
+  await old.type(`apply -f - --wait <<< ${file}`)
+  await old.type('site protect --backup /nas --every 1d')
+  const box = old.cluster.add({ ...old.cluster.host('home-1').terms, name: 'home-2', ...realKeys('box') })
+  old.cluster.join(box, old.cluster.host('home-1'), () => {})
+  old.run(60_000)
+  const { record } = await new Promise<{ record?: unknown }>((resolve) => {
+    const { config, rpc } = old.context('home-2')
+    rpc.call(config.identity.peer, 'setup.read', { subject: 'fleet-till' }, (told) => resolve(must(told)))
+    old.run(10_000)
+  })
+  const { revision } = JSON.parse((record as { revision: string }).revision)
+  t.truthy(unseal(revision.sites.home.sealed, ownerKeyIn(old.ownerKey) as Buffer))
+})
 
 test.serial('a fleet stays held while its restored VM may also run at another site', async (t) => {
   const old = new Homelab(t, 1, [HOME, { name: 'parents', peers: 1 }])
