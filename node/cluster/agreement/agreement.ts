@@ -13,7 +13,9 @@ import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { type Asked, envelopeCommand, type Machine } from '../../../protocols/raft/envelope.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { PROTOCOL as RAFT } from '../../../protocols/raft/messages.ts'
+import { clearOps } from '../../../storage/raft-salvage.ts'
 import type { Identity } from '../../../storage/records.ts'
+import type { Store } from '../../../storage/store.ts'
 import type { Group } from '../raft/group.ts'
 import {
   type AnyGroup,
@@ -79,6 +81,8 @@ export class Agreement {
   readonly siteGroup: string
   readonly #identity: Identity
   readonly #ports: ManagedPorts
+  /** The groups whose records were deleted since the store was opened. */
+  readonly #deleted = new Set<string>()
   readonly #events: Events
   readonly #groups = new Map<string, AnyGroup>()
   readonly #headers: Headers = new Map()
@@ -137,10 +141,12 @@ export class Agreement {
       nameOf: (of) => this.#nameOf(of),
       leaderChanged: (group) => this.#leaderChanged(group),
     }
+    // `recovered` still returns the records of a deleted group, which would bring its old log back.
+    const blank: Store = { recovered: () => [], write: (...batch) => this.#ports.store.write(...batch) }
     const group = new ManagedGroup(
       { name, cluster, peer, levelMax: this.#events.levelMax, ...terms },
       machine,
-      this.#ports,
+      this.#deleted.has(name) ? { ...this.#ports, store: blank } : this.#ports,
       deps,
       changed,
     )
@@ -148,9 +154,12 @@ export class Agreement {
     return group
   }
 
-  close(name: string): void {
+  /** Stops a group, and deletes its records. */
+  delete(name: string): void {
     this.#groups.get(name)?.stop()
     this.#groups.delete(name)
+    this.#deleted.add(name)
+    this.#ports.store.write(clearOps(name), false, () => {})
   }
 
   start(): void {

@@ -21,7 +21,6 @@ import { failed, ok } from '../../../protocols/outcome.ts'
 import { copyAnswer, copyAsk, PROTOCOL as COPY } from '../../../protocols/roles/copy-messages.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import { key } from '../../../storage/keyspace.ts'
-import { clearOps } from '../../../storage/raft-salvage.ts'
 import type { Identity } from '../../../storage/records.ts'
 import type { Store } from '../../../storage/store.ts'
 import type { LogFollowers } from '../raft/log-followers.ts'
@@ -32,7 +31,7 @@ import type { Agreement, SiteGroup } from './agreement.ts'
 import type { Own, VoterSelection } from './voter-selection.ts'
 
 type Dependencies = {
-  readonly agreement: Pick<Agreement, 'open' | 'close'>
+  readonly agreement: Pick<Agreement, 'open' | 'delete'>
   readonly own: Own
   hasLimitedSites(): boolean
   /**
@@ -161,7 +160,6 @@ export class SiteCopies {
     this.#groups.delete(name)
     deps.following.drop(name)
     deps.voters.drop(name)
-    deps.agreement.close(name)
-    this.#ports.store.write(clearOps(name), false, () => {})
+    deps.agreement.delete(name)
   }
 }
