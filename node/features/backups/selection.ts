@@ -23,6 +23,7 @@ import { createdMsOf, isCreatedAfter, isSameMachine, machineOf } from '../../vm/
 import { choose } from '../points/catalog.ts'
 import { ambiguousDates } from '../points/choice-by-date.ts'
 import { IMAGE_PREFIX, nameOfBackup, VOLUME_PREFIX } from './free-volumes.ts'
+import { mayBeRehearsal } from './rehearsals.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context } from './context.ts'
 
@@ -253,7 +254,10 @@ export type Chosen = { readonly backup: Backup; readonly site: string; readonly 
  * Lists the repository and selects a backup. If the operator has named no point or time, a damaged newer record is an
  * error, because the operator would unknowingly get an older state.
  */
-export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
+export function* findBackup(
+  context: Context,
+  asked: Asked & { readonly ifGone?: boolean | undefined },
+): Routine<Chosen> {
   if (isOfVolume(asked.name)) {
     const next = `godwit volume restore ${asked.name.replace(VOLUME_PREFIX, '')} --from ${asked.path}`
     refuse({ code: 'USAGE', why: `${asked.name} is no VM`, next })
@@ -262,7 +266,17 @@ export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
   const backup = yield* chooseIntact(context, listing, asked)
   const { vm } = backup.point
   const twins = savedVms(context, listing.backups).filter((each) => isSameMachine(each.id, vm))
-  const { site } = twins.find((each) => each.id === vm) as Saved
+  const at = twins.findIndex((each) => each.id === vm)
+  const { site } = twins[at] as Saved
+  // `backup restore --all` names each VM by the id that it has chosen itself.
+  const isGuessed = asked.point === undefined && (asked.name !== vm || asked.ifGone === true)
+  const earlier = twins.slice(0, at).map(({ id }) => id)
+  if (
+    isGuessed &&
+    !twins.some(({ exists }) => exists) &&
+    (yield* mayBeRehearsal(context, asked.path, vm, earlier))
+  )
+    refuseIndistinct(backup.point.name, asked.path, twins)
   return { backup, site, twins: twins.map((each) => each.id) }
 }
 

@@ -285,11 +285,15 @@ test.serial('a rehearsal is not taken for the site that has written nothing sinc
   const live = await furnished(t)
   const rehearsal = blankAfter(t, live)
   await rehearsal.type(RESTORE)
-  rehearsal.run(60_000)
+  await rehearsal.type('vm backup db spare --to /nas')
   const lab = new Homelab(t, 3, [HOME])
   lab.inherit(live)
   const { site } = live.context().config.identity
   t.regex(await lab.type(RESTORE, 2), new RegExp(`only a rehearsal.*--from-site ${site} or`, 's'))
+  const { id } = live.vm('spare')
+  t.regex(await lab.type('backup restore /nas spare --yes', 2), new RegExp(`name one by its id: ${id}`))
+  t.regex(await lab.type('backup restore /nas --all --yes', 2), /do not tell which VM spare is/)
+  await lab.type(`backup restore /nas ${id} --yes --no-start`)
 })
 
 test.serial('a held VM is not released before it has its secrets', async (t) => {
