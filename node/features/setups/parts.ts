@@ -7,13 +7,14 @@ import { OPERATORS, PROJECTS } from './parts/access.ts'
 import { FLEETS } from './parts/fleets.ts'
 import { IMAGES } from './parts/images.ts'
 import { INGRESS, NETWORKS } from './parts/networks.ts'
-import { POLICY, PROTECTION } from './parts/rules.ts'
+import { POLICY, PROTECTION, SHARING } from './parts/rules.ts'
 import { VOLUMES } from './parts/volumes.ts'
 
 export const PARTS: Readonly<Record<string, Part>> = {
   projects: PROJECTS,
   networks: NETWORKS,
   protection: PROTECTION,
+  sharing: SHARING,
   images: IMAGES,
   volumes: VOLUMES,
   ingress: INGRESS,

@@ -4,7 +4,7 @@
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
-import { type Routine, suspend, waitFor } from '../../base/routine.ts'
+import { type Routine, sleep, suspend, waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { projectOf } from '../../state/access/projects.ts'
 import { namesSigners } from '../../state/access/signers.ts'
@@ -16,6 +16,9 @@ import { splitSealed, withSealed } from '../../vm/user-data/sealed-user-data.ts'
 import { fillSecrets } from '../../vm/user-data/secret-filling.ts'
 import { storedUserData } from './user-data.ts'
 import type { Context, Handlers } from './context.ts'
+
+const LOOK_MS = 100
+const RESTORED_MS = 8_000
 
 export const VM_SECRETS = {
   *'vm.seal'(context, call) {
@@ -43,8 +46,18 @@ export const VM_SECRETS = {
   },
 } satisfies Handlers
 
-function* addEnvelope(context: Context, { id, name }: SiteVm, params: Params<'vm.seal'>) {
-  const stored = yield* storedUserData(context, id)
+/** Returns a VM's user data. A host stores that of a restored VM a moment after the VM has appeared in the log. */
+function* awaitUserData(context: Context, { id, origin }: SiteVm): Routine<string | undefined> {
+  for (let waitedMs = 0; ; waitedMs += LOOK_MS) {
+    const stored = yield* storedUserData(context, id)
+    if (stored !== undefined || origin?.userData === undefined || waitedMs >= RESTORED_MS) return stored
+    yield* sleep(LOOK_MS)
+  }
+}
+
+function* addEnvelope(context: Context, vm: SiteVm, params: Params<'vm.seal'>) {
+  const { id, name } = vm
+  const stored = yield* awaitUserData(context, vm)
   // Sealing is refused during a move, because the destination may already have fetched the user data. The move may have
   // begun during the read, or be known only to the log after a restart.
   const move = context.moves.activeMove(id) ?? context.agreement.site.state.vms[id]?.move?.m

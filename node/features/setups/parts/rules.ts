@@ -1,4 +1,4 @@
-/** The site's rule of protection and its policy in a set-up. */
+/** The site's rule of protection, the sharing of its secrets, and its policy in a set-up. */
 import { z } from 'zod'
 import { listed } from '../../../base/text.ts'
 import { writtenPolicy } from '../../../placement/policy/schema.ts'
@@ -65,6 +65,25 @@ export function writtenHere(
   const without = rule.without?.map((each) => (each === setup.place ? [each, path] : each)).flat()
   return { ...rule, ...(backups && { backups }), ...(without && { without: [...new Set(without)] }) }
 }
+
+/** The sites are saved by their ids, so that a later site with the same name gets no secrets. */
+export const SHARING = part({
+  phase: 'before',
+  shape: z.array(z.string()),
+  capture: ({ agreement }) => agreement.site.state.escrow ?? [],
+  steps(context, saved, { isNewMesh }) {
+    const { agreement, config } = context
+    const sites = isNewMesh ? [] : saved.flatMap((id) => agreement.mesh.state.sites[id]?.name ?? [])
+    if (sites.length === 0) return []
+    const { siteName } = config.identity
+    if (agreement.site.state.escrow !== undefined) return [kept('sharing', siteName)]
+    return [
+      toRestore('sharing', siteName, `its secrets are shared with ${listed(sites)}`, function* () {
+        yield* askHere(context, 'escrow.set', { sites })
+      }),
+    ]
+  },
+})
 
 export const POLICY = part({
   phase: 'after',

@@ -64,9 +64,14 @@ test.serial('a fleet comes back in a new mesh with its image, its secrets and it
 async function rejoined(t: ExecutionContext, peers = 3) {
   const lab = new Homelab(t, 1, [{ name: 'parents', peers }, HOME])
   const file = fleetFor(['home', 'parents'])
+  if (peers === 1) await lab.type('site protect --replica parents --share-secrets', 0, 'home-1')
   await protectedFleet(lab, file)
   lab.cluster.host('home-1').cutPower()
   lab.run(60_000)
+  // A recovery of the mesh restarts this peer, which then reads the former site's log from its disk.
+  lab.cluster.host('parents-1').kill()
+  lab.cluster.host('parents-1').start()
+  lab.run(30_000)
   await lab.type('peer remove home/home-1 --force --yes')
   await lab.type('site remove home --force --yes')
   const box = lab.cluster.add({ ...lab.cluster.host('home-1').terms, name: 'home-2', ...realKeys('box') })
@@ -93,11 +98,17 @@ test.serial(
   },
 )
 
-test.serial('a site that has joined again under its name gets a copy of its log at once', async (t) => {
-  const { lab } = await rejoined(t, 1)
-  const { hosts } = lab.context('home-2').agreement.site.state
-  t.deepEqual(lab.context('parents-1').copies.get('site/home')?.state.hosts, hosts)
-})
+test.serial(
+  'a site that has joined again under its name gets a copy of its log, and shares its secrets again',
+  async (t) => {
+    const { lab } = await rejoined(t, 1)
+    const { hosts } = lab.context('home-2').agreement.site.state
+    t.deepEqual(lab.context('parents-1').copies.get('site/home')?.state.hosts, hosts)
+    t.regex(await lab.type(RESTORE, 0, 'home-2'), /its secrets are shared with parents/)
+    const parents = lab.context('parents-1').config.identity.site
+    t.deepEqual(lab.context('home-2').agreement.site.state.escrow, [parents])
+  },
+)
 
 test.serial('a spare that has found no log gets its fleet back with site restore', async (t) => {
   const lab = new Homelab(t, 1, [{ name: 'parents', peers: 1 }, HOME])
