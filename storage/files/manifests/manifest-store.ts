@@ -5,7 +5,7 @@
  * Invariants: the pages of a manifest are synced before its file gets its name, and are freed only after the deletion of that file
  * is synced. The file of one image is replaced or deleted by one call at a time.
  */
-import { open, readdir, rename, stat, unlink } from 'node:fs/promises'
+import { open, readdir, rename, rm, stat, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
@@ -459,8 +459,10 @@ async function removeOldDrafts(folder: string): Promise<void> {
   const drafts: { path: string; mtimeMs: number }[] = []
   for (const name of await readdir(folder)) {
     const path = join(folder, name)
-    if (name.endsWith(DRAFT)) drafts.push({ path, mtimeMs: (await stat(path)).mtimeMs })
+    // Another download may finish its draft meanwhile.
+    const found = name.endsWith(DRAFT) && (await stat(path).catch(() => undefined))
+    if (found) drafts.push({ path, mtimeMs: found.mtimeMs })
   }
   const oldest = drafts.sort((one, other) => other.mtimeMs - one.mtimeMs)
-  for (const { path } of oldest.slice(MANIFEST_DRAFTS_KEPT)) await unlink(path)
+  for (const { path } of oldest.slice(MANIFEST_DRAFTS_KEPT)) await rm(path, { force: true })
 }

@@ -1,6 +1,6 @@
 /** Manifests on disk: read a part at a time, never wrong, whatever the disk does to their files. */
 import { hash } from 'node:crypto'
-import { open, readdir, readFile, truncate, writeFile } from 'node:fs/promises'
+import { open, readdir, readFile, symlink, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { failureOf } from '../../../protocols/errors.ts'
@@ -266,4 +266,11 @@ test('leaves no file of a draft that is dropped or becomes another image', async
   t.is(failureOf(failure).code, 'IMAGE_INVALID')
   t.deepEqual(await readdir(folder), [])
   t.deepEqual(store.list(), [])
+})
+
+test('a draft that vanishes while the drafts are counted fails nothing', async (t) => {
+  const folder = await folderOf(t)
+  // A dangling link is listed but cannot be examined, like a draft that another download has just finished.
+  await symlink('gone', join(folder, `${'0'.repeat(64)}.draft`))
+  t.like(await openManifestStore(folder), { ok: true })
 })
