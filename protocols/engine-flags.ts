@@ -18,11 +18,12 @@ const PERIOD_MS = 10_000
  *
  * V8 counts buffers against the room that it gives a heap to grow. Left to itself it marks the whole heap for about
  * every 10 MiB of them, which takes more CPU than zstd. Only work that leaves many buffers behind gets more room,
- * because the heap may then grow fourfold. Below 64 MiB a period those collections cost little, and the garbage of
- * an office that receives replicas all day would otherwise reach 100 MiB.
+ * because the heap may then grow fourfold. Below 64 MiB a period the room stays small, because the garbage of an
+ * office that receives replicas all day would otherwise reach 100 MiB.
  */
 const FLAGS = [
   { lean: '--no-sparkplug', fast: '--sparkplug', of: 'all', fromBytes: 128 * 1024 },
+  { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=50', of: 'all', fromBytes: 8 * MIB },
   { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=0', of: 'all', fromBytes: 64 * MIB },
   {
     lean: '--heap-growing-percent=10',
@@ -56,7 +57,7 @@ function endPeriod(): void {
     lifted.delete(flag)
     setFlagsFromString(flag.lean)
   }
-  // Two rows of FLAGS set the same V8 flag, so the fast settings of the rows that are still active are applied again.
+  // Several rows of FLAGS set the same V8 flag, so the fast settings of the rows that are still active are applied again.
   if (ended.length > 0) for (const flag of lifted) setFlagsFromString(flag.fast)
   counted.all = 0
   counted.garbage = 0
