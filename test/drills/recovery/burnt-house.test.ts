@@ -17,7 +17,9 @@ import { busyboxImage } from '../../lab/container-images.ts'
 import { useOwnGroups } from '../../lab/control-groups.ts'
 import { openSites, type Sites } from '../../lab/sites.ts'
 
-const STEP_MS = 25 * 60_000
+const STEP_MS = 40 * 60_000
+/** An emulated Debian has taken nine minutes to boot on a busy machine. */
+const BOOT_MS = 15 * 60_000
 const PASSWORD = 'correct-horse'
 const VMS = ['blog-web', 'later', 'server', 'till']
 
@@ -91,7 +93,7 @@ function answers(): Promise<string[]> {
 
 async function isWhole(t: ExecutionContext): Promise<void> {
   const expected = ['SSH', PASSWORD, 'SSH']
-  await until('the services', async () => String(await answers()) === String(expected), 8 * 60_000).catch(
+  await until('the services', async () => String(await answers()) === String(expected), BOOT_MS).catch(
     () => {},
   )
   t.deepEqual(await answers(), expected)
