@@ -19,9 +19,7 @@ export class SimUserData implements UserDataFiles {
     this.#texts = texts
   }
 
-  get found(): UserDataFiles['found'] {
-    return [...this.#texts.keys()].map((vm) => ({ vm, atMs: 0 }))
-  }
+  stored: UserDataFiles['stored'] = () => new Map(this.#texts.keys().map((vm) => [vm, 0]))
 
   put: UserDataFiles['put'] = (vm, text, done) => {
     this.#texts.set(vm, text)

@@ -76,9 +76,6 @@ export class HostSecrets {
     const { userData } = this.#ports
     return {
       ...userData,
-      get found() {
-        return userData.found
-      },
       put: (vm, text, done) => {
         const envelope = this.#ofSite(splitSealed(text).envelopes)
         if (envelope === undefined) return userData.put(vm, text, done)

@@ -19,7 +19,7 @@ export type UserDataDependencies = {
 
 /** Deletes old user data files that belong to no VM. Called once the guests of this host are known. */
 export function deleteUnusedUserData({ agreement, clock, userData, vms }: UserDataDependencies): void {
-  for (const { vm, atMs } of userData.found) {
+  for (const [vm, atMs] of userData.stored()) {
     const isUsed = (vms.grantOf(vm) ?? vms.promiseOf(vm)?.kept ?? agreement.site.state.vms[vm]) !== undefined
     if (!isUsed && elapsedMs(atMs, clock.wallMs()) > UNUSED_MS) userData.remove(vm, () => {})
   }

@@ -13,8 +13,8 @@ export type UserDataFiles = {
   /** Reads a VM's user data, which is undefined if the VM has none. */
   get(vm: VmId, done: Done<string | undefined>): void
   remove(vm: VmId, done: Done<void>): void
-  /** The files of cloud-init user data that existed when this peer started, with their modification times. */
-  readonly found: readonly { readonly vm: VmId; readonly atMs: number }[]
+  /** Returns the VMs that have user data here, each with the time at which it was written. */
+  stored(): ReadonlyMap<VmId, number>
 }
 
 const MODE = 0o600
@@ -25,12 +25,20 @@ export function openUserData(folder: string): UserDataFiles {
   const ifMissing = (error: NodeJS.ErrnoException): undefined => {
     if (error.code !== 'ENOENT') throw error
   }
+  const names = readdirSync(folder).filter((name) => !name.endsWith(PARTIAL))
+  const stored = new Map(names.map((vm) => [vm, statSync(pathOf(vm)).mtimeMs]))
   return {
-    put: (vm, text, done) => answer(done, () => writeWhole(pathOf(vm), (file) => file.writeFile(text), MODE)),
+    put: (vm, text, done) =>
+      answer(done, async () => {
+        await writeWhole(pathOf(vm), (file) => file.writeFile(text), MODE)
+        stored.set(vm, statSync(pathOf(vm)).mtimeMs)
+      }),
     get: (vm, done) => answer(done, () => readFile(pathOf(vm), 'utf8').catch(ifMissing)),
-    remove: (vm, done) => answer(done, () => rm(pathOf(vm), { force: true })),
-    found: readdirSync(folder).flatMap((vm) =>
-      vm.endsWith(PARTIAL) ? [] : [{ vm, atMs: statSync(pathOf(vm)).mtimeMs }],
-    ),
+    remove: (vm, done) =>
+      answer(done, async () => {
+        await rm(pathOf(vm), { force: true })
+        stored.delete(vm)
+      }),
+    stored: () => stored,
   }
 }

@@ -20,7 +20,9 @@ export function purgedLeftovers(shops: Shops): Parameters<Flag>[] {
 function dataOf({ disks, node, userData }: SimHost, vm: string): string | undefined {
   // A VM that another site has recovered and deleted too can still be undeleted there.
   if (node?.context.agreement.site.state.deletedVms?.some(({ id }) => id === vm)) return undefined
-  if (disks.has(vm) || userData.has(vm)) return 'the disks or the user data'
+  if (disks.has(vm)) return 'the disks'
+  if (node?.context.pairs.copies.of(vm) !== undefined) return 'a synchronous copy'
+  if (userData.has(vm)) return 'the user data'
   if (disks.keptCopies().some((copy) => copy.vm === vm)) return 'kept disks'
   const held = node?.context.points.holdings.of(vm) ?? []
   return held.some(({ point, role }) => role === 'own' && point.snapshot !== undefined)

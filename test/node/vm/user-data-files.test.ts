@@ -16,14 +16,12 @@ test('user data is readable by the owner only, survives a restart, and leaves no
   await asked<void>((done) => files.put(VM, 'pässword: x\n', done))
   t.is(statSync(join(folder, VM)).mode & 0o777, 0o600)
   const again = openUserData(folder)
-  t.deepEqual(
-    again.found.map(({ vm }) => vm),
-    [VM],
-  )
+  t.deepEqual([...again.stored().keys()], [VM])
+  t.deepEqual(files.stored(), again.stored())
   t.deepEqual(await asked<string | undefined>((done) => again.get(VM, done)), {
     ok: true,
     value: 'pässword: x\n',
   })
   await asked<void>((done) => again.remove(VM, done))
-  t.deepEqual(readdirSync(folder), [])
+  t.deepEqual([readdirSync(folder), again.stored().size], [[], 0])
 })

@@ -4,7 +4,7 @@
  *   when                                          this host
  *   it has run for DELETED_KEEP_MS since then     gives the data up, and then tells the site's log
  *   something else needs the room                 does the same, the oldest first (images/store/deleted-room.ts)
- *   a log says that the VM is purged              deletes its disks, its snapshots, and the disks kept from earlier stays
+ *   a log says that the VM is purged              deletes its disks, user data and snapshots, also those of earlier stays
  *   a recovered log has lost the VM altogether    presents the deletion, so that commands reach the VM again
  *
  * Invariants: no replica is deleted, and nothing that may be the only data of a volume. Room is given up without a
@@ -32,6 +32,7 @@ import type { SiteCommand } from '../../../state/site-machine.ts'
 import { type DeletedVolume, tombstoneOf } from '../../../state/site.ts'
 import { proposeSite } from '../../../toolkit/logs.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
+import type { UserDataFiles } from '../../../vm/user-data/user-data-files.ts'
 import { withheldText } from '../../../vm/user-data/withheld-user-data.ts'
 import type { Deleted } from '../../images/store/deleted-room.ts'
 import { imagesOfCopy, type Reference } from '../../images/store/references.ts'
@@ -47,6 +48,7 @@ type Ports = {
   readonly self: PeerId
   readonly store: Store
   readonly storePool: string
+  readonly userData: UserDataFiles
   readonly vms: Vms
   readonly volumes: HostVolumes
   readonly imagesNamedBy: (grant: Grant) => ImageId[]
@@ -122,13 +124,13 @@ export class DeletedData {
   }
 
   *advance(): Routine {
-    const { drivers, holdings, vms } = this.#ports
+    const { drivers, holdings, userData, vms } = this.#ports
     this.#noteDeletions()
     for (const item of this.#items())
       if (this.#ageMs(item.id) >= DELETED_KEEP_MS) yield* attempt(this.#giveUp(item, 'deleted-expired'))
     const known = [...drivers.disks.keptCopies(), ...vms.deleted()].map(({ vm }) => vm)
     const outcomes = []
-    for (const vm of new Set([...known, ...holdings.vms()]))
+    for (const vm of new Set([...known, ...holdings.vms(), ...userData.stored().keys()]))
       if (this.#leftoversOf(vm).length > 0) outcomes.push(yield* attempt(this.sweep(vm)))
     for (const command of [...this.#lostDeletions(), ...this.#duePurges()])
       outcomes.push(yield* attempt(proposeSite(this.#ports, command)))
@@ -172,7 +174,20 @@ export class DeletedData {
           },
       ),
       ...(this.#pointsOf(vm, covers).length > 0 ? [() => this.#dropPoints(vm, covers)] : []),
+      ...(this.#hasStrayUserData(vm) ? [() => this.#dropStrayUserData(vm)] : []),
     ]
+  }
+
+  /** Whether user data is left without disks, as on a standby that has lost its copy. */
+  #hasStrayUserData(vm: VmId): boolean {
+    const { userData, vms } = this.#ports
+    const isInUse = [...vms.deleted(), ...vms.arrivals()].some((each) => each.vm === vm)
+    return userData.stored().has(vm) && !isInUse && this.#purgeOf(vm) !== undefined
+  }
+
+  *#dropStrayUserData(vm: VmId): Routine {
+    // The VM may have come back from its replicas during the earlier steps.
+    if (this.#hasStrayUserData(vm)) yield* waitFor((done) => this.#ports.userData.remove(vm, done))
   }
 
   /** Returns which epochs of a VM are purged. A VM that was recovered from its replicas since has later epochs. */

@@ -153,6 +153,22 @@ test(
   }),
 )
 
+test(
+  'a purge deletes user data that a host has without disks, and a plain deletion keeps what an undelete needs',
+  played(async ({ create, run, stage }, t) => {
+    const id = await create('web', 'harbour-2')
+    const having = (): string[] =>
+      stage.cluster.hosts.flatMap(({ terms, userData }) => (userData.has(id) ? terms.name : []))
+    // harbour-3 stands for a standby that has lost its copy.
+    for (const host of ['harbour-2', 'harbour-3']) stage.cluster.host(host).userData.set(id, '#cloud-config')
+    await run('vm delete web --yes')
+    await stage.linger()
+    t.true(having().includes('harbour-2'))
+    await run('vm purge web --yes')
+    await stage.until('all hosts to delete the user data', () => having().length === 0)
+  }),
+)
+
 for (const flag of ['', ' --purge'])
   test(
     `after vm delete --force${flag} the volume comes back with its host, which ${flag ? 'then deletes' : 'keeps'} the disks`,
