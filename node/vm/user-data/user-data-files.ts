@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import type { VmId } from '../../../protocols/ids.ts'
 import type { Done } from '../../../protocols/outcome.ts'
 import { PARTIAL, writeWhole } from '../../../storage/files/system/durable.ts'
+import { ifMissing } from '../../../storage/files/system/missing.ts'
 import { answer } from '../../../storage/images/answer-promise.ts'
 
 export type UserDataFiles = {
@@ -22,9 +23,6 @@ const MODE = 0o600
 export function openUserData(folder: string): UserDataFiles {
   mkdirSync(folder, { recursive: true, mode: 0o700 })
   const pathOf = (vm: VmId): string => join(folder, vm)
-  const ifMissing = (error: NodeJS.ErrnoException): undefined => {
-    if (error.code !== 'ENOENT') throw error
-  }
   const names = readdirSync(folder).filter((name) => !name.endsWith(PARTIAL))
   const stored = new Map(names.map((vm) => [vm, statSync(pathOf(vm)).mtimeMs]))
   return {
@@ -33,7 +31,7 @@ export function openUserData(folder: string): UserDataFiles {
         await writeWhole(pathOf(vm), (file) => file.writeFile(text), MODE)
         stored.set(vm, statSync(pathOf(vm)).mtimeMs)
       }),
-    get: (vm, done) => answer(done, () => readFile(pathOf(vm), 'utf8').catch(ifMissing)),
+    get: (vm, done) => answer(done, () => readFile(pathOf(vm), 'utf8').catch(ifMissing(undefined))),
     remove: (vm, done) =>
       answer(done, async () => {
         await rm(pathOf(vm), { force: true })

@@ -23,6 +23,7 @@ import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { Extent } from '../../images/image-reader.ts'
 import { readAt, type ReadPart } from '../system/bad-sectors.ts'
 import { syncFolder } from '../system/durable.ts'
+import { ifMissing } from '../system/missing.ts'
 import { isSameFile } from '../system/same-file.ts'
 import { discardExtents, roomOf } from '../system/sparse-files.ts'
 import { ALWAYS_THERE, type Mount } from '../system/mount.ts'
@@ -281,10 +282,3 @@ function throwUnlessDamage(error: unknown): void {
  */
 const punchUnlessOpen = (path: string, holes: readonly Extent[]): Promise<void> =>
   discardExtents(path, holes, 'on').catch(() => {})
-
-const ifMissing =
-  <T>(value: T) =>
-  (error: NodeJS.ErrnoException): T => {
-    if (error.code !== 'ENOENT') throw error
-    return value
-  }

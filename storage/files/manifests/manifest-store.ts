@@ -35,6 +35,7 @@ import {
   type Tree,
 } from '../../images/merkle.ts'
 import { exists, fileFailure, namesIn, PARTIAL, syncFolder, writeWhole } from '../system/durable.ts'
+import { ifMissing } from '../system/missing.ts'
 import { turns } from '../system/turns.ts'
 import { type DraftFile, openDraft } from './manifest-draft.ts'
 import { FileHashes, filePages, type ManifestHead, readHead } from './manifest-file.ts'
@@ -460,7 +461,7 @@ async function removeOldDrafts(folder: string): Promise<void> {
   for (const name of await readdir(folder)) {
     const path = join(folder, name)
     // Another download may finish its draft meanwhile.
-    const found = name.endsWith(DRAFT) && (await stat(path).catch(() => undefined))
+    const found = name.endsWith(DRAFT) && (await stat(path).catch(ifMissing(undefined)))
     if (found) drafts.push({ path, mtimeMs: found.mtimeMs })
   }
   const oldest = drafts.sort((one, other) => other.mtimeMs - one.mtimeMs)

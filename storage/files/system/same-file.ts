@@ -1,5 +1,6 @@
 /** Tells whether two paths are names of one file. */
 import { stat } from 'node:fs/promises'
+import { ifMissing } from './missing.ts'
 
 /**
  * Returns whether two paths name the same inode, by querying both at the same time. The answer must not be cached, and
@@ -9,10 +10,8 @@ import { stat } from 'node:fs/promises'
  * @returns False if one of the paths does not exist.
  */
 export async function isSameFile(one: string, other: string): Promise<boolean> {
-  const [a, b] = await Promise.all([one, other].map((path) => stat(path, { bigint: true }).catch(ifMissing)))
+  const [a, b] = await Promise.all(
+    [one, other].map((path) => stat(path, { bigint: true }).catch(ifMissing(undefined))),
+  )
   return a !== undefined && b !== undefined && a.dev === b.dev && a.ino === b.ino
-}
-
-function ifMissing(error: NodeJS.ErrnoException): undefined {
-  if (error.code !== 'ENOENT') throw error
 }

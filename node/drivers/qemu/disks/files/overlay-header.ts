@@ -7,6 +7,7 @@ import { open } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import { writeAt } from '../../../../../storage/files/system/full-writes.ts'
+import { ifMissing } from '../../../../../storage/files/system/missing.ts'
 
 const MAGIC = 0x5146_49fb
 /** The header, its extensions and the name of the base lie in the first cluster, which has at least this size. */
@@ -105,9 +106,7 @@ export async function setRawBacking(path: string, base: string): Promise<void> {
 
 /** Parses a qcow2 header. Returns undefined for a file that is missing or is not qcow2, which QEMU will refuse anyway. */
 async function headerOf(path: string): Promise<Header | undefined> {
-  await using file = await open(path, 'r').catch((error: NodeJS.ErrnoException): undefined => {
-    if (error.code !== 'ENOENT') throw error
-  })
+  await using file = await open(path, 'r').catch(ifMissing(undefined))
   if (file === undefined) return undefined
   const buffer = Buffer.alloc(CLUSTER_BYTES)
   await file.read(buffer, 0, CLUSTER_BYTES, 0)
