@@ -109,7 +109,7 @@ export async function loseHomelab(chain: Chain): Promise<void> {
       // The policy of a third site follows that site's own load.
       .filter(
         ({ kind, title }) =>
-          kind !== 'steps-recommended' || [lost, left].some((each) => title.includes(each)),
+          kind !== 'steps-recommended' || [lost, left].some((each) => title.split(/[ ,]/).includes(each)),
       )
       // The files of a folder and a device cannot follow a recovery, and `status` has to say so.
       .filter(({ kind, title }) => kind !== 'left-behind' || /\b(port|route|laptop|alerts)\b/.test(title))

@@ -144,9 +144,8 @@ function* look(own: Memory): Routine<Rest> {
     const why = `it cannot fetch the revision: ${describeFailure(unread)}`
     shown = { ...report, target: newestNumber(listed), state: 'blocked', why, code: 'other' }
   } else if (report.state === 'held') {
-    const hasForks = Object.values(site.state.vms).some(
-      ({ name, origin }) => origin && name.startsWith(own.name),
-    )
+    const names = Array.from({ length: target?.count.max ?? 1 }, (_, index) => nameOf(own.name, index))
+    const hasForks = Object.values(site.state.vms).some(({ name, origin }) => origin && names.includes(name))
     const isEmpty = fleet.members.length === 0 && (hasForks || awaitsRestore(own.context))
     shown = { ...report, target: offer?.revision ?? report.target, ...(isEmpty && AWAITING) }
   } else if (failure !== undefined) {

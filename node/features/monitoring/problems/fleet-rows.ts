@@ -88,7 +88,9 @@ export const FLEET_ROWS = {
         known,
       ).filter(
         ({ fleet, site }) =>
-          known.restore === undefined || !known.vms.some((vm) => vm.site === site && vm.name === fleet),
+          known.restore === undefined ||
+          site !== known.status.site ||
+          !known.vms.some((vm) => vm.site === site && vm.name === fleet),
       ),
     isApart: true,
     title: (all) => `A fleet has no VMs at ${sitesOf(all)}`,
