@@ -78,9 +78,11 @@ export class SimBackups implements Backups {
     this.#later(MS.record, done, () => this.#ports.places.renewKey(place, renewal, this.#ports.known))
 
   list: Backups['list'] = (place, vm, done) =>
-    this.#at(place, {}, done, () => ({
+    this.#at(place, {}, done, ({ key }) => ({
       backups: this.#ports.places.backupsIn(place).filter((each) => vm === undefined || each.point.vm === vm),
       unreadable: [],
+      ...(key !== undefined &&
+        !this.#ports.known.get(place)?.keys.includes(key) && { isReplaced: true as const }),
     }))
 
   save: Backups['save'] = (place, order, task, done) => this.#runner.run(this.#save(place, order, task), done)

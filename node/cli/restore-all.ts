@@ -8,6 +8,7 @@ import { stopOrder } from '../reconcile/stop-order.ts'
 import type { BackupView } from '../rpc/operations/backups.ts'
 import { isSameMachine, machineOf } from '../vm/twins.ts'
 import { VM } from './commands/arguments.ts'
+import { whyUnread } from './commands/backup-access.ts'
 import { runJob } from './commands/job.ts'
 import { agreed } from './input/confirmation.ts'
 import { PARTIAL, usage } from './failures.ts'
@@ -19,7 +20,8 @@ export async function restoreAll(
   path: string,
   terms: { readonly atMs?: number | undefined },
 ): Promise<number> {
-  const { backups, unreadable } = await session.get('backup.list', { path })
+  const listing = await session.get('backup.list', { path })
+  const { backups, unreadable } = listing
   const site = session.text('site')
   // A backup that is dated in the future may be old enough. Its VM is not left out, so the restore explains the doubt.
   const mayFit = (atMs: number): boolean =>
@@ -56,7 +58,7 @@ export async function restoreAll(
   }
   const exit = await runEach(session, { ...VM, several: 'in turn' }, restore, inStartOrder(wanted))
   const lost = unreadable.filter((record) => !backups.some(({ vm }) => record.includes(vm)))
-  session.warn(lost.map((record) => `${record} is damaged, and its VM has no other backup`))
+  session.warn(lost.map((record) => `${record} ${whyUnread(listing)}, and its VM has no other backup`))
   return exit === 0 && lost.length > 0 ? PARTIAL : exit
 }
 

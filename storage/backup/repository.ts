@@ -35,7 +35,7 @@ import { encrypting, fingerprintOfKey, PLAIN, type Sealer } from './sealing.ts'
 
 export type Repository = {
   /** Whether the key has been replaced, and so opens only the earlier objects. */
-  readonly isReplaced?: boolean
+  readonly isReplaced?: true
   readonly objects: Objects
   readonly sealer: Sealer
   readonly indexCache?: IndexCache
@@ -206,8 +206,10 @@ export const writeBackup = (repository: Repository, made: Backup): Promise<void>
 export type Listing = {
   /** The backups, oldest first. */
   readonly backups: readonly Backup[]
-  /** The names of the backup records that are damaged. */
+  /** The names of the backup records that cannot be read. They are damaged, unless `isReplaced` is set. */
   readonly unreadable: readonly string[]
+  /** Later backups have a key that this peer lacks. */
+  readonly isReplaced?: true
   /**
    * The ids of the recovery points, if there are any, whose dates are later than the time at which, by the repository's
    * clock, their records were written.
@@ -237,7 +239,13 @@ export async function readBackups(repository: Repository, vm?: string): Promise<
   const postdated = backups
     .filter((each) => isPostdated(each.point.atMs, writtenMs.get(nameOf(each)) ?? Infinity))
     .map((each) => each.point.id)
-  return { backups, unreadable, ...(postdated.length > 0 && { postdated }) }
+  const { isReplaced } = repository
+  return {
+    backups,
+    unreadable,
+    ...(isReplaced && { isReplaced }),
+    ...(postdated.length > 0 && { postdated }),
+  }
 }
 
 /**

@@ -115,6 +115,7 @@ export function contract(name: string, setUp: (t: ExecutionContext) => Promise<S
     const later = await save(a, place, ['shared', '', 'new'], 2)
 
     t.like(await open(b, { ...READ, key: first }), { key: first, isReplaced: true })
+    t.like(await toPromise((done) => b.backups.list(place, undefined, done)), { isReplaced: true })
     await toPromise((done) => b.backups.load(place, old, TASK, done))
     t.deepEqual(await wordsOf(b, old.point), ['shared', 'old'])
     await t.throwsAsync(save(b, place, ['forged'], 3), { message: /with another key/ })

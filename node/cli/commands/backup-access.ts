@@ -45,6 +45,10 @@ export function placeOf(session: Session, typed: string): string {
   return usage(why, `use s3://bucket/path, or ${next}`)
 }
 
+/** Says why a listing lacks its unreadable records. */
+export const whyUnread = ({ isReplaced }: Answer<'backup.list'>): string =>
+  isReplaced ? 'cannot be read with this key' : 'is damaged'
+
 /** Sends the peer the key and the credentials for a repository, and opens it. Where a new key is, is printed even with --quiet. */
 export async function openRepository(
   session: Session,

@@ -17,6 +17,7 @@ import {
   SAVED_VM,
   WHERE,
   WRITING,
+  whyUnread,
 } from './backup-access.ts'
 import { BACKUP_FILES } from './vms/vm-files.ts'
 import { DETACH, runJob } from './job.ts'
@@ -317,11 +318,14 @@ const allIn = ({ backups, volumes = [] }: Answer<'backup.list'>) => [...backups,
 
 async function list(session: Session): Promise<number> {
   const path = placeOf(session, session.word('place'))
-  const { isReplaced } = await openRepository(session, path, false)
-  const fault = isReplaced ? 'cannot be read with this key' : 'is damaged'
+  await openRepository(session, path, false)
   return showOrWatch(session, 'backup', async () => {
     const { asOf, value } = await session.ask('backup.list', { path, name: session.words['vm'] })
-    return { asOf, value: allIn(value), warnings: value.unreadable.map((name) => `${name} ${fault}`) }
+    return {
+      asOf,
+      value: allIn(value),
+      warnings: value.unreadable.map((name) => `${name} ${whyUnread(value)}`),
+    }
   })
 }
 
@@ -345,7 +349,7 @@ async function listKnown(session: Session): Promise<number> {
       try {
         const listing = await session.get('backup.list', { path })
         for (const backup of allIn(listing)) value.push({ ...backup, repository: path })
-        for (const name of listing.unreadable) warnings.push(`${name} in ${path} is damaged`)
+        for (const name of listing.unreadable) warnings.push(`${name} in ${path} ${whyUnread(listing)}`)
       } catch (error) {
         isPartial = true
         warnings.push(`${path} is not listed: ${envelopeOf(error, '').message}`)

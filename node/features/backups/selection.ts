@@ -288,10 +288,13 @@ export function* findVolumeBackup(context: Context, asked: Asked) {
   return { backup, volume: backup.volume as NonNullable<Backup['volume']> }
 }
 
-function* chooseIntact(context: Context, { backups, unreadable }: Listing, asked: Asked): Routine<Backup> {
-  const damaged = onlyDamaged(context, { backups, unreadable }, asked.name)
-  if (damaged !== undefined && asked.point === undefined)
-    refuse({ code: 'BACKUP_DAMAGED', place: asked.path, why: `no backup of ${asked.name} can be read` })
+function* chooseIntact(context: Context, listing: Listing, asked: Asked): Routine<Backup> {
+  const { backups, isReplaced, unreadable } = listing
+  const place = asked.path
+  const refuseUnread = (why: string): never =>
+    refuse(isReplaced ? { code: 'BACKUP_KEY', place, isWrong: true } : { code: 'BACKUP_DAMAGED', place, why })
+  if (onlyDamaged(context, listing, asked.name) !== undefined && asked.point === undefined)
+    refuseUnread(`no backup of ${asked.name} can be read`)
   const backup = yield* chooseBackup(context, backups, asked)
   const { id, vm } = backup.point
   // Only the date in its id tells the age of a damaged backup record. If that date or the chosen backup's date is
@@ -301,10 +304,8 @@ function* chooseIntact(context: Context, { backups, unreadable }: Listing, asked
     const [, of = '', point = ''] = record.split('/')
     return isSameMachine(of, vm) && (point > id || isAhead || msOfUlid(point) < CLOCK_SET_MS)
   })
-  if (newer !== undefined && asked.point === undefined && asked.atMs === undefined) {
-    const why = `${newer} has changed; --point ${id} names the one before it`
-    refuse({ code: 'BACKUP_DAMAGED', place: asked.path, why })
-  }
+  if (newer !== undefined && asked.point === undefined && asked.atMs === undefined)
+    refuseUnread(`${newer} has changed; --point ${id} names the one before it`)
   return backup
 }
 

@@ -77,11 +77,16 @@ export const BACKUP_UPKEEP = {
   },
 
   *'backup.list'(context, { params: { name, path } }) {
-    const { backups, unreadable } = yield* repositoryAt(context, path).list()
+    const { backups, isReplaced, unreadable } = yield* repositoryAt(context, path).list()
     const found = matching(context, backups, path, name)
     const { vms = [], volumes } = Object.groupBy(found, ({ volume }) => (volume ? 'volumes' : 'vms'))
     const views = (all: Backup[]) => all.map((each) => viewOf(each, siteOfBackup(context, each)))
-    return { backups: views(vms), ...(volumes && { volumes: views(volumes) }), unreadable: [...unreadable] }
+    return {
+      backups: views(vms),
+      ...(volumes && { volumes: views(volumes) }),
+      unreadable: [...unreadable],
+      ...(isReplaced && { isReplaced }),
+    }
   },
 
   *'backup.prune'(context, { params }) {

@@ -170,7 +170,8 @@ export const BACKUPS = {
     answer: z.object({
       backups: z.array(backupView).describe('the oldest first'),
       volumes: z.array(backupView).optional().describe('the backups of free volumes, each named volume:NAME'),
-      unreadable: z.array(z.string()).describe('records that are damaged'),
+      unreadable: z.array(z.string()).describe('records that are damaged, or that have a later key'),
+      isReplaced: z.boolean().optional().describe('later backups have a key that this peer lacks'),
     }),
     kind: 'backup-list',
     changes: false,

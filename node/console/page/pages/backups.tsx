@@ -45,7 +45,7 @@ export const FirstBackup = ({ vm }: { vm: string }) => (
   </>
 )
 
-function RepositoryCard({ backups, error, place, unreadable }: Repository) {
+function RepositoryCard({ backups, error, isReplaced, place, unreadable }: Repository) {
   const existing = new Map(mesh().vms.map((vm) => [vm.id, placeOf(vm)]))
   const names = new Set(existing.values())
   const rows = [...Map.groupBy(backups, backupOwners())].flatMap(([owner, all]) =>
@@ -81,7 +81,10 @@ function RepositoryCard({ backups, error, place, unreadable }: Repository) {
       }
     >
       {unreadable.length > 0 && (
-        <Notice tone="bad">{many(unreadable.length, 'backup is', 'backups are')} damaged.</Notice>
+        <Notice tone="bad">
+          {many(unreadable.length, 'backup is', 'backups are')}{' '}
+          {isReplaced ? 'encrypted with a later key, which this peer lacks.' : 'damaged.'}
+        </Notice>
       )}
       {error !== undefined ? (
         <Notice tone="warn">This repository cannot be read now: {error}</Notice>

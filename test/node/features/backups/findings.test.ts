@@ -278,3 +278,22 @@ test('a peer that restarts while it is cut off does not list no VMs in silence',
   mesh.run(40_000)
   t.regex(await mesh.type('vm list', 'bb-1'), /warning: .*aa/)
 })
+
+test('no command calls a backup damaged that has a later key than this peer', async (t) => {
+  const mesh = await backedUp()
+  const port = mesh.context('bb-1').ports.backups!
+  const backups = mesh.cluster.places.backupsIn('/nas')
+  const later = `7${'Z'.repeat(25)}`
+  const unreadable = [`points/${mesh.id}/${later}`, `points/abcdefgh-${later}/${later}`]
+  port.list = (...terms) => (terms.at(-1) as Done<Listing>)(ok({ backups, unreadable, isReplaced: true }))
+  for (const [line, code] of [
+    ['backup list /nas --plain', 0],
+    ['backup list', 0],
+    ['backup restore /nas --all --plain --yes', 3],
+    ['backup restore /nas aa/web --as copy --plain --yes', 3],
+  ] as const) {
+    const said = await mesh.type(line, 'bb-1', code)
+    t.regex(said, /cannot be read with this key|with another key/, line)
+    t.notRegex(said, /damaged|has changed/, line)
+  }
+})
