@@ -101,13 +101,14 @@ export async function restoreSite(session: Session): Promise<number> {
 }
 
 export async function releaseSite(session: Session): Promise<number> {
-  const held = await session.get('site.release', { dryRun: true })
+  const planned = await session.get('site.release', { dryRun: true })
+  const held = planned.filter(({ action }) => action === 'restore')
   const isDue = held.length > 0 && !session.has('dryRun')
   const question = `Does no other site run ${listed([...new Set(held.map(({ name }) => name))])}?`
   if (isDue && !(await agreed(session, question))) return 1
-  const steps = isDue ? await session.get('site.release', { dryRun: false }) : held
+  const steps = isDue ? await session.get('site.release', { dryRun: false }) : planned
   await session.showItem('restore-step', steps)
-  if (held.length === 0) session.noteLast('no VM of this site waits for its release')
+  if (planned.length === 0) session.noteLast('no VM of this site waits for its release')
   return exitOf(steps)
 }
 

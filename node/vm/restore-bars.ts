@@ -29,6 +29,10 @@ export const barAtEnd = (bar: string): string | null =>
 export const wantedAtRelease = (bar = ''): Wanted | undefined =>
   (['running', 'stopped'] as const).find((wanted) => bar.startsWith(HOLDS[wanted]) && !bar.includes('; '))
 
+/** Whether a VM is held, and has another reason to stay off, so that `site release` leaves it alone. */
+export const isHeldAndUnfit = (bar = ''): boolean =>
+  Object.values(HOLDS).some((hold) => bar.startsWith(hold)) && wantedAtRelease(bar) === undefined
+
 /** Adds to a VM's bar that it does not fit its host. Any other reason than the unfinished restore stays in front. */
 export const withMisfit = (bar: string, why: string): string =>
   shortened(bar === UNFINISHED ? PREFIX + why : `${bar}; ${why}`, LENGTH_MAX)

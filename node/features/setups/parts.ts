@@ -7,7 +7,7 @@ import { OPERATORS, PROJECTS } from './parts/access.ts'
 import { FLEETS } from './parts/fleets.ts'
 import { IMAGES } from './parts/images.ts'
 import { INGRESS, NETWORKS } from './parts/networks.ts'
-import { POLICY, PROTECTION, SHARING } from './parts/rules.ts'
+import { PINGS, POLICY, PROTECTION, SHARING } from './parts/rules.ts'
 import { VOLUMES } from './parts/volumes.ts'
 
 export const PARTS: Readonly<Record<string, Part>> = {
@@ -19,6 +19,7 @@ export const PARTS: Readonly<Record<string, Part>> = {
   volumes: VOLUMES,
   ingress: INGRESS,
   policy: POLICY,
+  pings: PINGS,
   fleets: FLEETS,
   operators: OPERATORS,
 }

@@ -5,10 +5,10 @@ import { stopOrder } from '../../reconcile/stop-order.ts'
 import { placedIn } from '../../state/fleets/fleet-vms.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { catchUp, proposeSite } from '../../toolkit/logs.ts'
-import { wantedAtRelease } from '../../vm/restore-bars.ts'
+import { isHeldAndUnfit, wantedAtRelease } from '../../vm/restore-bars.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
-import { carryOut, toRestore } from './part.ts'
+import { byHand, carryOut, toRestore } from './part.ts'
 
 export const SITE_RELEASE = {
   *'site.release'(context, { params: { dryRun } }) {
@@ -38,7 +38,12 @@ export const SITE_RELEASE = {
         }),
       ),
     ]
-    return dryRun ? steps.map(({ run: _run, ...step }) => step) : yield* carryOut(steps)
+    const skipped = Object.values(state.vms).flatMap((vm) => {
+      const { barred } = specOf(vm)
+      return isHeldAndUnfit(barred) ? byHand('vm', vm.name, `it stays off: ${barred}`) : []
+    })
+    const results = dryRun ? steps.map(({ run: _run, ...step }) => step) : yield* carryOut(steps)
+    return [...results, ...skipped]
   },
 } satisfies Handlers
 

@@ -1,5 +1,6 @@
-/** The site's rule of protection, the sharing of its secrets, and its policy in a set-up. */
+/** The site's rule of protection, its calls to monitors, the sharing of its secrets, and its policy in a set-up. */
 import { z } from 'zod'
+import { shellLine } from '../../../../protocols/wording/shell-quoting.ts'
 import { listed } from '../../../base/text.ts'
 import { writtenPolicy } from '../../../placement/policy/schema.ts'
 import { whyNoReplicas } from '../../../state/replica-targets.ts'
@@ -8,8 +9,9 @@ import { findPeer } from '../../../toolkit/lookup.ts'
 import { siteRule } from '../../../vm/protection/site-rule.ts'
 import { revivedRule } from '../../../vm/spec/revived-spec.ts'
 import type { OwnProtection } from '../../../vm/spec/spec-protection.ts'
+import { listPings } from '../../backups/pings.ts'
 import type { Context } from '../context.ts'
-import { kept, part, type Restoring, type Step, toRestore } from '../part.ts'
+import { byHand, kept, part, type Restoring, type Step, toRestore } from '../part.ts'
 
 export const PROTECTION = part({
   phase: 'before',
@@ -64,6 +66,38 @@ export function writtenHere(
   })
   const without = rule.without?.map((each) => (each === setup.place ? [each, path] : each)).flat()
   return { ...rule, ...(backups && { backups }), ...(without && { without: [...new Set(without)] }) }
+}
+
+/**
+ * The rules that call a monitor, without their URLs. A rehearsal that had those would report successes for the real site,
+ * so the owner gives them again.
+ */
+export const PINGS = part({
+  phase: 'after',
+  shape: z.array(z.object({ place: z.string(), vm: z.string().optional() })),
+  capture: pingedRules,
+  steps(context, saved, { path, setup }) {
+    const present = pingedRules(context)
+    return saved.map(({ place, vm }) => {
+      const to = place === setup.place ? path : place
+      const name = vm ?? context.config.identity.siteName
+      if (present.some((each) => each.place === to && each.vm === vm)) return kept('ping', name)
+      const how =
+        vm === undefined
+          ? shellLine('godwit', 'site', 'protect', '--backup', to, '--ping', 'URL')
+          : 'repeat its godwit vm backup --every, with --ping'
+      return byHand('ping', name, `no backup holds its URL: ${how}`)
+    })
+  },
+})
+
+function pingedRules(context: Context): { place: string; vm?: string | undefined }[] {
+  return listPings(context)
+    .flatMap(({ of, place }) => {
+      const vm = context.agreement.site.state.vms[of]?.name
+      return vm !== undefined || of === context.config.identity.site ? { place, vm } : []
+    })
+    .toSorted((a, b) => JSON.stringify(a).localeCompare(JSON.stringify(b)))
 }
 
 /** The sites are saved by their ids, so that a later site with the same name gets no secrets. */

@@ -303,7 +303,7 @@ test.serial('a held VM is not released before it has its secrets', async (t) => 
   const lab = blankAfter(t, old)
   writeFileSync(join(lab.folder, 'nas.key'), await old.type('backup key /nas'))
   await lab.type('site restore /nas --key-file nas.key', 7)
-  t.regex(await lab.type('site release'), /no VM of this site waits/)
+  t.regex(await lab.type('site release'), /app +by hand .*it stays off: .*its restore has not ended/)
   await lab.type(RESTORE)
   t.regex(await lab.type('status'), /Restored, but held: app.*godwit site release/s)
   await lab.type('site release')
@@ -374,3 +374,21 @@ test.serial(
     t.true(count() <= 3)
   },
 )
+
+test.serial('a restore names the rule that called a monitor, and has not its URL', async (t) => {
+  const old = await furnished(t)
+  await old.type('site protect --backup /nas --every 7h --keep 3d --ping https://monitor.example/token')
+  await old.type('vm backup db --to /nas --every 1h --ping https://monitor.example/token')
+  old.run(60_000)
+  t.notRegex(JSON.stringify([...(old.cluster.places.repositories.get('/nas')?.setups ?? [])]), /monitor/)
+  const lab = blankAfter(t, old)
+  const said = await lab.type(RESTORE)
+  const rule = lab.context().agreement.site.state.protect
+  const [, line] = /no backup holds its URL: godwit (.*) URL/.exec(said) ?? t.fail(said)
+  await lab.type(`${line} https://monitor.example/token`)
+  t.is(lab.context().agreement.site.state.protect, rule)
+  t.deepEqual(
+    stepsIn(await lab.type(`${RESTORE} --dry-run --json`)).filter((step) => step.startsWith('ping')),
+    ['ping db: by hand', 'ping home: keep'],
+  )
+})
