@@ -28,7 +28,7 @@ type Definition<T> = {
   /** Returns the part's state. It must hold no secret, and must not change unless an operator has changed something. */
   capture(context: Context): T
   /** Compares the saved state with the mesh. What the mesh has wins, so a restore can be repeated. */
-  steps(context: Context, saved: T, restoring: Restoring): Step[]
+  steps(context: Context, saved: T, restoring: Restoring): Step[] | Routine<Step[]>
 }
 
 export type Part = Definition<unknown>

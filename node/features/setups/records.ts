@@ -13,7 +13,7 @@
 import { createHmac, hash } from 'node:crypto'
 import type { z } from 'zod'
 import { attempt, type Routine, routineOf, waitFor } from '../../base/routine.ts'
-import type { Opened, SealingKeys } from '../../reconcile/host-secrets.ts'
+import type { SealingKeys } from '../../reconcile/host-secrets.ts'
 import { imagesOfFleet } from '../../state/fleets/fleet-vms.ts'
 import { fleetNamed } from '../../state/fleets/mesh-fleets.ts'
 import type { SiteFleet } from '../../state/fleets/site-fleets.ts'
@@ -28,6 +28,7 @@ import { bytesOfPublic, sealForOwner } from '../../vm/user-data/owner-key.ts'
 import { splitSealed } from '../../vm/user-data/sealed-user-data.ts'
 import { revisionsOf } from '../fleets/revisions.ts'
 import type { Context, Handlers } from './context.ts'
+import { openedHere } from './opened-here.ts'
 import { PARTS } from './parts.ts'
 import type { fleetRecord, siteRecord, vmRecord } from './shapes.ts'
 
@@ -109,7 +110,7 @@ function* fleetDraft(
     subject: `fleet-${name}`,
     digest: digestOf([target.file, sealed && owner]),
     *content(): Routine<z.input<typeof fleetRecord>> {
-      const own = sealed && (yield* forThisHost(context, sealed))
+      const own = sealed && ((yield* openedHere(context, sealed)) ?? sealed)
       const row = { values, sealed: own && ((yield* forOwner(context, own, owner)) ?? own) }
       return {
         revision: JSON.stringify({
@@ -118,13 +119,6 @@ function* fleetDraft(
       }
     },
   }
-}
-
-/** Has another host add this one to the recipients of an envelope, which a host that has joined after the sealing needs. */
-function* forThisHost({ secrets }: Context, envelope: string): Routine<string> {
-  const owner = { name: 'the fleet', project: audienceOf(envelope).project }
-  const opened = yield* attempt(waitFor<Opened>((done) => secrets.open(owner, [envelope], done)))
-  return opened.ok ? opened.value.envelope : envelope
 }
 
 /** Adds the owner to the recipients of an envelope, if this host can open it. */

@@ -9,7 +9,7 @@
  */
 import { PROTECTED_SITES } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import type { Routine } from '../../base/routine.ts'
+import { type Routine, routineOf } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { catchUp, changeSite, proposeSite, tryToCatchUp } from '../../toolkit/logs.ts'
@@ -32,9 +32,9 @@ export const SITE_RESTORE = {
     const { isNewMesh, setup } = restoring
     const { deleted, vms } = yield* savedVms(context, restoring)
     const steps = [
-      ...stepsOfParts(context, restoring, 'before'),
+      ...(yield* stepsOfParts(context, restoring, 'before')),
       ...vms.map((vm) => unbarring(context, vm) ?? stepOf(vm, restoring)),
-      ...stepsOfParts(context, restoring, 'after'),
+      ...(yield* stepsOfParts(context, restoring, 'after')),
       ...deleted,
     ]
     return {
@@ -68,7 +68,7 @@ export const SITE_RESTORE = {
     const { vms } = phase === 'after' ? yield* savedVms(context, restoring) : { vms: [] }
     const steps = [
       ...vms.flatMap((vm) => (failed.includes(vm.id) ? [] : (unbarring(context, vm) ?? []))),
-      ...stepsOfParts(context, restoring, phase).filter(
+      ...(yield* stepsOfParts(context, restoring, phase)).filter(
         ({ kind, name }) => kind !== 'fleet' || !failedFleets.includes(name),
       ),
     ]
@@ -139,14 +139,15 @@ function* begin(
   }
 }
 
-function stepsOfParts(context: Context, restoring: Restoring, phase: Part['phase']): Step[] {
+function* stepsOfParts(context: Context, restoring: Restoring, phase: Part['phase']): Routine<Step[]> {
   const { parts } = restoring.setup
   const unread = (name: string): Step => lost('part', name, 'it needs a later release')
-  const known = Object.entries(PARTS).flatMap(([name, part]) => {
-    if (part.phase !== phase || !Object.hasOwn(parts, name)) return []
-    const saved = part.shape.safeParse(parts[name])
-    return saved.success ? part.steps(context, saved.data, restoring) : unread(name)
-  })
+  const known: Step[] = []
+  for (const [name, part] of Object.entries(PARTS)) {
+    if (part.phase !== phase || !Object.hasOwn(parts, name)) continue
+    const { data, success } = part.shape.safeParse(parts[name])
+    known.push(...(success ? yield* routineOf(() => part.steps(context, data, restoring)) : [unread(name)]))
+  }
   const unknown = phase === 'after' ? Object.keys(parts).filter((name) => !Object.hasOwn(PARTS, name)) : []
   return [...known, ...unknown.map(unread)]
 }

@@ -19,13 +19,19 @@ export const placedIn = ({ vms }: Pick<SiteState, 'vms'>, { members }: SiteFleet
  */
 export function userDataOfFleet(site: SiteState, vm: VmId): string | undefined {
   const fleet = fleetOfVm(site, vm)
-  const { spec, userDataDigest } = JSON.parse(fleet?.head.target?.terms ?? '{}') as {
-    spec?: { cloudInit?: { userData: string } }
-    userDataDigest?: string
-  }
+  const { spec, userDataDigest } = termsOf(fleet)
   const isSame = fleet?.members.some((each) => each.vm === vm && each.has.userDataDigest === userDataDigest)
   return isSame ? spec?.cloudInit?.userData : undefined
 }
+
+/** Returns the user data of a fleet's target revision, with its sealed secrets. */
+export const userDataOfTarget = (fleet: SiteFleet): string => termsOf(fleet).spec?.cloudInit?.userData ?? ''
+
+const termsOf = (fleet: SiteFleet | undefined) =>
+  JSON.parse(fleet?.head.target?.terms ?? '{}') as {
+    spec?: { cloudInit?: { userData: string } }
+    userDataDigest?: string
+  }
 
 /** Returns the images of the revision that a fleet's VMs are to run at this site. A fleet of hosts has none. */
 export const imagesOfFleet = derived(

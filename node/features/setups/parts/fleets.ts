@@ -4,18 +4,21 @@
  */
 import { z } from 'zod'
 import { refuse } from '../../../../protocols/outcome.ts'
-import { poll, type Routine } from '../../../base/routine.ts'
-import { placedIn } from '../../../state/fleets/fleet-vms.ts'
+import { poll, type Routine, sleep } from '../../../base/routine.ts'
+import { placedIn, userDataOfTarget } from '../../../state/fleets/fleet-vms.ts'
 import { fleetNamed } from '../../../state/fleets/mesh-fleets.ts'
 import { fleetAt } from '../../../state/fleets/site-fleets.ts'
 import { askHere } from '../../../toolkit/ask.ts'
 import { wantedAtRelease } from '../../../vm/restore-bars.ts'
 import { specOf } from '../../../vm/spec/stored-spec.ts'
+import { splitSealed } from '../../../vm/user-data/sealed-user-data.ts'
 import type { Context } from '../context.ts'
-import { byHand, kept, part, type Restoring, toRestore } from '../part.ts'
+import { openedHere } from '../opened-here.ts'
+import { byHand, kept, part, type Restoring, type Step, toRestore } from '../part.ts'
 
 /** The time in which the site's leader reads a revision that was just published. */
 const TARGET_MS = 60_000
+const LOOK_MS = 1_000
 
 const savedFleet = z.object({
   name: z.string(),
@@ -37,19 +40,49 @@ export const FLEETS = part({
         isHeld: fleet.head.isHeld,
         isOfHosts: fleetNamed(mesh.state, fleet.name)?.isOfHosts === true,
       })),
-  steps: (context, saved, restoring) =>
-    saved.map((fleet) => {
-      const { name } = fleet
-      const isListed = fleetNamed(context.agreement.mesh.state, name) !== undefined
-      if (!isListed && !restoring.isNewMesh) return kept('fleet', name, 'the mesh has deleted it')
-      if (fleet.isOfHosts)
-        return isListed
-          ? kept('fleet', name)
-          : byHand('fleet', name, 'it needs a signature: godwit apply with its files')
-      if (isBack(context, fleet, restoring)) return kept('fleet', name)
-      return toRestore('fleet', name, '', () => takeBack(context, fleet))
-    }),
+  *steps(context, saved, restoring) {
+    const steps: Step[] = []
+    for (const fleet of saved) steps.push(yield* stepOf(context, fleet, restoring))
+    return steps
+  },
 })
+
+function* stepOf(context: Context, fleet: SavedFleet, restoring: Restoring): Routine<Step> {
+  const { name } = fleet
+  const isListed = fleetNamed(context.agreement.mesh.state, name) !== undefined
+  if (!isListed && !restoring.isNewMesh) return kept('fleet', name, 'the mesh has deleted it')
+  if (fleet.isOfHosts)
+    return isListed
+      ? kept('fleet', name)
+      : byHand('fleet', name, 'it needs a signature: godwit apply with its files')
+  if (!isBack(context, fleet, restoring)) return toRestore('fleet', name, '', () => takeBack(context, fleet))
+  if (yield* opensSecrets(context, name)) return kept('fleet', name)
+  return toRestore('fleet', name, 'its secrets are sealed for the new hosts', () =>
+    awaitSecrets(context, name),
+  )
+}
+
+/** Whether this host can open a fleet's secrets. A spare cannot, if they were sealed only for the host that it replaces. */
+function* opensSecrets(context: Context, name: string): Routine<boolean> {
+  const [envelope] = splitSealed(userDataOfTarget(fleetAt(context.agreement.site.state, name))).envelopes
+  return envelope === undefined || (yield* openedHere(context, envelope)) !== undefined
+}
+
+/** Waits until the site has the revision that the command has published with those secrets. */
+function* awaitSecrets(context: Context, name: string): Routine {
+  for (let waitedMs = 0; !(yield* opensSecrets(context, name)); waitedMs += LOOK_MS) {
+    if (waitedMs >= TARGET_MS) refuseUnpublished(name)
+    yield* sleep(LOOK_MS)
+  }
+}
+
+const refuseUnpublished = (name: string): never =>
+  refuse({
+    code: 'NOT_FOUND',
+    what: 'revision for this site of fleet',
+    name,
+    check: `godwit fleet status ${name}`,
+  })
 
 /** A site that has written the set-up itself still has the fleet, unless a spare had to start with an empty log. */
 function isBack({ agreement, config }: Context, { name, vms }: SavedFleet, { setup }: Restoring): boolean {
@@ -61,13 +94,7 @@ function isBack({ agreement, config }: Context, { name, vms }: SavedFleet, { set
 /** Gives the restored VMs to their fleet. It stays held while one of them is missing or must stay off. */
 function* takeBack(context: Context, { isHeld, name, vms: names }: SavedFleet): Routine<string | undefined> {
   const { site } = context.agreement
-  if (!(yield* poll(TARGET_MS, () => fleetAt(site.state, name).head.target)))
-    refuse({
-      code: 'NOT_FOUND',
-      what: 'revision for this site of fleet',
-      name,
-      check: `godwit fleet status ${name}`,
-    })
+  if (!(yield* poll(TARGET_MS, () => fleetAt(site.state, name).head.target))) refuseUnpublished(name)
   const vms = Object.values(site.state.vms).filter((vm) => names.includes(vm.name))
   if (vms.length > 0) yield* askHere(context, 'fleet.order', { name, order: 'take-back', dryRun: false })
   const isWhole = vms.length === names.length && vms.every((vm) => specOf(vm).barred === undefined)

@@ -110,25 +110,54 @@ test.serial(
   },
 )
 
-test.serial('a spare that has found no log gets its fleet back with site restore', async (t) => {
+/** Runs a fleet at a site of one host, which then loses its power for good. */
+async function burnt(t: ExecutionContext) {
   const lab = new Homelab(t, 1, [{ name: 'parents', peers: 1 }, HOME])
   const file = fleetFor(['home'])
-  await lab.type('site protect --replica parents --share-secrets', 0, 'home-1')
   await protectedFleet(lab, file)
+  await lab.type('site protect --replica parents --share-secrets', 0, 'home-1')
+  lab.run(90_000)
   lab.cluster.host('home-1').cutPower()
   lab.run(60_000)
-  const { copies } = lab.context('parents-1')
-  copies.get = () => undefined
+  return { file, lab }
+}
+
+/** Lets the host `box` replace the lost one. Returns what the command for its token has said. */
+async function addSpare(lab: Homelab): Promise<string> {
   const said = await lab.type('token create --replaces home/home-1 --force --yes')
-  t.regex(said, /rule for replicas and backups.* are lost with that log/)
   const box = lab.cluster.add({ ...lab.cluster.host('home-1').terms, name: 'box', ...realKeys('box') })
   box.abilities = ABILITIES
   lab.cluster.joinWith(box, must(decodeToken(said.trim().split('\n').at(-1) ?? '')), { unanswered: [] }, must)
   lab.run(90_000)
+  return said
+}
+
+test.serial('a spare that has found no log gets its fleet back with site restore', async (t) => {
+  const { file, lab } = await burnt(t)
+  lab.context('parents-1').copies.get = () => undefined
+  t.regex(await addSpare(lab), /rule for replicas and backups.* are lost with that log/)
   t.regex(await lab.type('status', 0, 'box'), /fleet till is held there.*godwit site restore/s)
   await lab.type(RESTORE, 0, 'box')
   await isBack(t, lab, file, 'box')
 })
+
+test.serial(
+  "site restore seals a fleet's secrets for a spare, which can then make a new VM of it",
+  async (t) => {
+    const { file, lab } = await burnt(t)
+    await addSpare(lab)
+    t.regex(
+      await lab.type(RESTORE, 0, 'box'),
+      /fleet +till +restore .*its secrets are sealed for the new hosts/,
+    )
+    await isBack(t, lab, file, 'box')
+    const { id } = lab.vm('till', 'box')
+    await lab.type('vm delete home/till --yes', 0, 'box')
+    await lab.type('fleet reset till --site home --yes', 0, 'box')
+    lab.run(120_000)
+    t.true(lab.running().includes('home/till') && lab.vm('till', 'box').id !== id)
+  },
+)
 
 test.serial("a leader that has joined after a fleet's sealing saves its secrets for the owner", async (t) => {
   const old = new Homelab(t, 1, [HOME])
