@@ -267,7 +267,9 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   refuseIf(whyLocked(agreement.site.state, vm, spec) ?? siteRefuses(context, vm, text, site))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state, wanted } = showVm(context, vm)
-  if (spec.barred !== undefined && atOnce.includes('barred') && (state !== 'stopped' || wanted !== 'stopped'))
+  // A VM that is barred already cannot run, also while its disks are being written.
+  const isNewBar = spec.barred !== undefined && before.barred === undefined
+  if (isNewBar && (state !== 'stopped' || wanted !== 'stopped'))
     refuse({
       code: 'ILLEGAL_STATE',
       vm: vm.name,
