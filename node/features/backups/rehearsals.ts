@@ -10,7 +10,10 @@ import { repositoryAt } from './repository.ts'
 
 const written = z.object({ mesh: z.string() })
 
-/** Returns whether `vm` and one of its earlier twins were in different meshes, and `vm` was not in this one. */
+/**
+ * Returns whether `vm` was neither in this mesh nor known to be in that of each earlier twin. A site whose restore has not
+ * ended has backups, but no set-up that names its mesh.
+ */
 export function* mayBeRehearsal(
   context: Context,
   path: string,
@@ -23,8 +26,10 @@ export function* mayBeRehearsal(
     return version && written.safeParse(yield* repository.readSetup(version)).data?.mesh
   }
   const others = new Set(earlier.map(siteIdOfVm).filter((site) => site !== siteIdOfVm(vm)))
-  const own = others.size === 0 ? undefined : yield* meshOf(siteIdOfVm(vm))
-  if (own === undefined || own === context.agreement.mesh.state.mesh) return false
+  const { mesh, sites } = context.agreement.mesh.state
+  if (others.size === 0 || siteIdOfVm(vm) in sites) return false
+  const own = yield* meshOf(siteIdOfVm(vm))
+  if (own === mesh) return false
   for (const site of others) if (((yield* meshOf(site)) ?? own) !== own) return true
   return false
 }

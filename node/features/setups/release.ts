@@ -40,7 +40,13 @@ export const SITE_RELEASE = {
     ]
     const skipped = Object.values(state.vms).flatMap((vm) => {
       const { barred } = specOf(vm)
-      return isHeldAndUnfit(barred) ? byHand('vm', vm.name, `it stays off: ${barred}`) : []
+      return isHeldAndUnfit(barred)
+        ? byHand(
+            'vm',
+            vm.name,
+            `it stays off: ${barred}; godwit site restore with the owner's key says what it lacks`,
+          )
+        : []
     })
     const results = dryRun ? steps.map(({ run: _run, ...step }) => step) : yield* carryOut(steps)
     return [...results, ...skipped]

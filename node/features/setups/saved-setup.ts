@@ -17,6 +17,8 @@ export type SavedSetup = z.infer<typeof siteRecord> &
   Omit<Stored, 'record'> & {
     /** The id that the site had. */
     readonly siteId: string
+    /** The ids of the other sites of that name, before or after it, such as rehearsals. */
+    readonly namesakes: readonly string[]
     /** The time of the newest record. */
     readonly atMs: number
     read<T>(subject: string, shape: z.ZodType<T>): Routine<T | undefined>
@@ -80,6 +82,9 @@ export function* savedSetup(
     ...head,
     ...record,
     siteId: id,
+    namesakes: sites.flatMap((each) =>
+      each.site === chosen.site && each !== chosen ? each.version.site : [],
+    ),
     atMs: versions.reduce((max, each) => (each.site === id ? Math.max(max, each.atMs) : max), 0),
     *read(subject, shape) {
       const version = newest.get(`${id} ${subject}`)

@@ -1,5 +1,6 @@
 /** Decides what becomes of each VM of a saved set-up, and which spec it gets here. */
 import type { z } from 'zod'
+import { siteIdOfVm } from '../../../protocols/ids.ts'
 import { type Point, wasOff } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
@@ -67,9 +68,12 @@ export function* savedVms(
   const gone = backups.filter(
     ({ point, site }) => site === setup.site && !known.some(({ id }) => isSameMachine(id, point.vm)),
   )
-  const deleted = [...new Map(gone.map(({ point }) => [point.vm, point])).values()].map(({ name, vm }) =>
-    byHand('vm', name, `it was deleted, or has left the site: godwit backup restore ${path} ${vm}`),
-  )
+  const deleted = [...new Map(gone.map(({ point }) => [point.vm, point])).values()].map(({ name, vm }) => {
+    const why = setup.namesakes.includes(siteIdOfVm(vm))
+      ? 'it was at an earlier site of this name, or in a rehearsal'
+      : 'it was deleted, or has left the site'
+    return byHand('vm', name, `${why}: godwit backup restore ${path} ${vm}`)
+  })
   return { vms: stopOrder(vms).toReversed().flat(), deleted }
 }
 

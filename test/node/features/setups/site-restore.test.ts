@@ -296,6 +296,42 @@ test.serial('a rehearsal is not taken for the site that has written nothing sinc
   await lab.type(`backup restore /nas ${id} --yes --no-start`)
 })
 
+test.serial('a rehearsal whose restore has not ended is not taken for the site either', async (t) => {
+  const live = await furnished(t)
+  const rehearsal = blankAfter(t, live)
+  writeFileSync(join(rehearsal.folder, 'nas.key'), await live.type('backup key /nas'))
+  await rehearsal.type('site restore /nas --key-file nas.key', 7)
+  await rehearsal.type('vm backup spare --to /nas')
+  const lab = new Homelab(t, 3, [HOME])
+  lab.inherit(live)
+  const said = await lab.type('backup restore /nas spare --key-file owner.key --yes', 2)
+  t.regex(said, new RegExp(`name one by its id: ${live.vm('spare').id}`))
+})
+
+test.serial('the restore of a site does not call the VMs of its rehearsal deleted', async (t) => {
+  const live = await furnished(t)
+  const rehearsal = blankAfter(t, live)
+  await rehearsal.type(RESTORE)
+  await rehearsal.type('vm clone spare trial')
+  await rehearsal.type('vm backup trial --to /nas')
+  const lab = new Homelab(t, 3, [HOME])
+  lab.inherit(live)
+  const { site } = live.context().config.identity
+  t.regex(await lab.type(`${RESTORE} --from-site ${site} --dry-run`), /trial .* or in a rehearsal/)
+})
+
+test.serial('a held VM is restored although its disks take long to write', async (t) => {
+  const old = await furnished(t, [HOME, PARENTS])
+  await old.type('vm protect db spare --replica parents')
+  old.run(60_000)
+  const lab = blankAfter(t, old)
+  const { disks } = lab.context().ports.drivers
+  const prepare = disks.prepare.bind(disks)
+  disks.prepare = (...terms) => void lab.world.after(15_000, () => prepare(...terms))
+  await lab.type(RESTORE)
+  t.regex(await lab.type('status'), /Restored, but held: db and spare/)
+})
+
 test.serial('a held VM is not released before it has its secrets', async (t) => {
   const old = await furnished(t, [HOME, PARENTS])
   await old.type('vm protect app --replica parents')
