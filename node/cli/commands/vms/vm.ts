@@ -108,7 +108,7 @@ export const VM_COMMANDS: readonly Command[] = [
     examples: [
       ['vm delete web', 'after a question'],
       ['vm delete web db --yes', 'without a question, for scripts'],
-      ['vm delete web --purge', 'for good, to free its room or to erase its data'],
+      ['vm delete web --purge', 'for good, so that it cannot be undeleted and its room is free'],
       ['vm delete web --force', 'its host has burnt down'],
     ],
     ending: instead<Answer<'vm.delete'>>(({ isKept }, session) => {
