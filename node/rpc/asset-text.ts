@@ -10,6 +10,7 @@ const describeAsset = ({ kind, name, of }: Asset): string =>
     folder: `the files in folder ${name} of ${of}`,
     device: `device ${name} of ${of}`,
     alerts: `the alerts of ${of}`,
+    ping: `the --ping of the backups that ${of} wrote`,
   })[kind]
 
 export const describeAssets = (assets: readonly Asset[]): string => listed(assets.map(describeAsset))

@@ -17,6 +17,8 @@ import { entry } from './network-entries.ts'
 
 export const willFields = {
   hasAlerts: optional(boolean),
+  /** Whether it calls a monitor after backups. */
+  hasPings: optional(boolean),
   /** The digest of the networks and the recipients for which the host has last sealed its secrets. */
   sealedFor: optional(text(16)),
   /** The envelope of the host's WireGuard keys, by the ids of their networks. */
@@ -35,7 +37,7 @@ const estate = record({
 export const estates = dictionary(estate, PEERS_MAX + REMOVED_MAX)
 
 const assetFields = {
-  kind: oneOf('port', 'route', 'laptop', 'folder', 'device', 'alerts'),
+  kind: oneOf('port', 'route', 'laptop', 'folder', 'device', 'alerts', 'ping'),
   name: text(256, 0),
   /** The name of its network, VM or host. */
   of: name,

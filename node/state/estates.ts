@@ -46,8 +46,9 @@ export function assetsOf(state: MeshState, host: PeerId): Asset[] {
     for (const laptop of laptops?.all ?? []) assets.push({ kind: 'laptop', name: laptop.name, of })
   }
   const record = state.peers[host] ?? state.removed?.[host]
-  if (record !== undefined && state.estates?.[host]?.will.hasAlerts === true)
-    assets.push({ kind: 'alerts', name: '', of: record.name })
+  const { hasAlerts, hasPings } = state.estates?.[host]?.will ?? {}
+  if (record !== undefined && hasAlerts === true) assets.push({ kind: 'alerts', name: '', of: record.name })
+  if (record !== undefined && hasPings === true) assets.push({ kind: 'ping', name: '', of: record.name })
   return assets
 }
 

@@ -74,3 +74,11 @@ const spare = record({
 })
 export type Spare = Of<typeof spare>
 export const spares = dictionary(spare, SPARES_MAX)
+
+/** Returns the dead hosts whose spares have joined, and are still bringing their VMs back. */
+export const hostsBeingReplaced = (mesh: {
+  readonly spares?: Readonly<Record<string, Spare>> | undefined
+}): string[] =>
+  Object.values(mesh.spares ?? {}).flatMap(({ host, isPlain, peer }) =>
+    peer === undefined || isPlain ? [] : host,
+  )

@@ -27,9 +27,12 @@ export const lostHostsOf = (mesh: MeshState, site: string): PeerId[] => [
   ),
 ]
 
-/** Whether an asset of a host does what `lost` did. The alerts of any host watch the whole mesh. */
+/** Whether an asset is a setting of a host, which another host can have in its place. */
+export const isSetting = ({ kind }: Asset): boolean => kind === 'alerts' || kind === 'ping'
+
+/** Whether an asset of a host does what `lost` did. */
 export const replaces = (present: Asset, lost: Asset): boolean =>
-  lost.kind === 'alerts' ? present.kind === 'alerts' : isSameAsset(present, lost)
+  isSetting(lost) ? present.kind === lost.kind : isSameAsset(present, lost)
 
 /** Returns the assets of a lost site's hosts that the site `to` has no match for. */
 export function lackedAt(mesh: MeshState, site: string, to: string): Asset[] {

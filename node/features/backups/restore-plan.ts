@@ -12,6 +12,7 @@ import type { Routine } from '../../base/routine.ts'
 import type { FoundVm } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { isRemoved } from '../../state/mesh.ts'
+import { hostsBeingReplaced } from '../../state/spares.ts'
 import { askSite, findSite, type Site, sitesWithPeers } from '../../toolkit/ask-site.ts'
 import { CHOICES_MAX, connectedOf, find, fullNameOf, nameOfPeer, splitName } from '../../toolkit/lookup.ts'
 import { type Machine, resolveMachine } from '../../toolkit/resolver.ts'
@@ -114,6 +115,12 @@ const isStranded = ({ agreement }: Context, { host }: FoundVm): boolean =>
  */
 function refuseStranded(context: Context, vm: FoundVm): never {
   const name = fullNameOf(vm)
+  if (hostsBeingReplaced(context.agreement.mesh.state).includes(vm.host))
+    refuse({
+      code: 'USAGE',
+      why: `a spare is still bringing ${name} back`,
+      next: 'the same command when godwit job list shows that it has ended',
+    })
   const why = `${name} is still recorded on ${nameOfPeer(context, vm.host)}, which was removed`
   const next = `godwit vm failover ${name} --force if it has a copy or a replica; otherwise godwit vm delete ${name} --force, and then the same command`
   refuse({ code: 'USAGE', why, next })

@@ -4,8 +4,9 @@
  * Other features may import: stand-ins.ts.
  */
 import type { HandlersOf } from '../../toolkit/context.ts'
+import type { Context as OfBackups } from '../backups/context.ts'
 import type { Context as OfNetworks } from '../networks/context.ts'
 import type { Context as OfPoints } from '../points/context.ts'
 
-export type Context = OfNetworks & OfPoints
+export type Context = OfBackups & OfNetworks & OfPoints
 export type Handlers = HandlersOf<Context>

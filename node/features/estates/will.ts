@@ -17,12 +17,14 @@ import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import type { Loop } from '../../toolkit/loops.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { seal } from '../../vm/user-data/envelope.ts'
+import { listPings } from '../backups/pings.ts'
 import type { Context } from './context.ts'
 
 /** No project has an empty name, so no host opens the keys for a guest. */
 const NO_PROJECT = ''
 /** The time for which an heir asks for the keys. After that the laptops need new files. */
 const GIVE_UP_MS = 24 * 3_600_000
+const COMPARED = ['hasAlerts', 'hasPings', 'sealedFor'] as const
 const PAUSES = { delayMs: 1_000, retryMs: 15_000 }
 
 export const WILL: Loop<Context> = {
@@ -32,10 +34,8 @@ export const WILL: Loop<Context> = {
   due(context) {
     const { level, state } = context.agreement.mesh
     const recorded = state.estates?.[context.config.identity.peer]?.will
-    const { hasAlerts, sealedFor } = draftOf(context).will
-    return (
-      level >= PROTECTED_SITES && (recorded?.hasAlerts !== hasAlerts || recorded?.sealedFor !== sealedFor)
-    )
+    const { will } = draftOf(context)
+    return level >= PROTECTED_SITES && COMPARED.some((key) => recorded?.[key] !== will[key])
   },
   *run(context) {
     const { config, points, ports, vms } = context
@@ -54,7 +54,8 @@ export const WILL: Loop<Context> = {
   },
 }
 
-function draftOf({ agreement, config }: Context): { networks: string[]; recipients: PeerId[]; will: Will } {
+function draftOf(context: Context): { networks: string[]; recipients: PeerId[]; will: Will } {
+  const { agreement, config } = context
   const { state } = agreement.mesh
   const { peer } = config.identity
   const networks = ingressOf(state, peer).flatMap(([{ id }, { laptops }]) => (laptops ? id : []))
@@ -66,6 +67,7 @@ function draftOf({ agreement, config }: Context): { networks: string[]; recipien
   const recipients = [...escrow.flatMap((hosts) => hosts.slice(0, ESCROW_HOSTS)), ...fellows]
   const will: Will = {}
   if (config.alerts !== undefined) will.hasAlerts = true
+  if (listPings(context).length > 0) will.hasPings = true
   if (recipients.length > 0)
     will.sealedFor = hash('sha256', JSON.stringify([networks, escrow, fellows])).slice(0, 16)
   return { networks, recipients, will }

@@ -22,6 +22,7 @@ import { wantedAtRelease } from '../../vm/restore-bars.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { siteRule } from '../../vm/protection/site-rule.ts'
 import { findRooms, knownAdvice } from './balance-status.ts'
+import { hostsBeingReplaced } from '../../state/spares.ts'
 import { droppedVms } from './problems/dropped-vms.ts'
 import { findSharedPorts } from './problems/ingress-rows.ts'
 import { findLeftBehind } from './problems/left-behind.ts'
@@ -96,6 +97,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   unconfirmed: unconfirmedHosts(context),
   ...leftByRemovals(context),
   dropped: droppedVms(context.agreement.mesh.state),
+  beingReplaced: hostsBeingReplaced(context.agreement.mesh.state),
   breaches,
   missedRules: findMissedRules(
     context.agreement.mesh.state,

@@ -141,20 +141,23 @@ export const ABSENCES = {
     of: ({ abandonedSites = [], vms }) =>
       vms.filter(({ hostState, site }) => hostState === 'removed' && !abandonedSites.includes(site)),
     title: vmsThat('is on a host that was removed', 'are on hosts that were removed'),
-    text: ([vm], { refusals }) => {
+    text: ([vm], { beingReplaced, refusals }) => {
+      if (beingReplaced?.includes(vm.hostId)) return `The spare of that host is bringing ${vm.name} back.`
       const refusal = refusals?.get(vm.id)
       return `No other host starts ${vm.name} by itself.${refused(refusal && describeFailure(refusal))} If it has no copy or replica, godwit vm delete ${placeOf(vm)} --force gives it up. You can then restore it from a backup.`
     },
-    ...remedy((vm: VmView, known) =>
+    ...remedy((vm: VmView, known) => {
+      if (known.beingReplaced?.includes(vm.hostId))
+        return { next: ['godwit', 'job', 'list'], does: 'see how far it is' }
       // No failover is advised while the VM's site has no leader, because it would create a fork at another site. That
       // includes the time after a recovery until the new host leads.
-      hasLostGroup(known, vm.site) || known.unledSites?.includes(vm.site)
+      return hasLostGroup(known, vm.site) || known.unledSites?.includes(vm.site)
         ? {
             next: vmCommand('points', [vm]),
             does: 'see from what it can come back, once its site has a leader',
           }
-        : forStranded(vm, known, forRefusedFailover(vm, known)),
-    ),
+        : forStranded(vm, known, forRefusedFailover(vm, known))
+    }),
   }),
   'stopped-vm': row<VmView>({
     level: 'act',

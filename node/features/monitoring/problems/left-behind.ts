@@ -7,7 +7,7 @@ import { homeOf, type MeshState } from '../../../state/mesh.ts'
 import { networkNamed } from '../../../state/networks.ts'
 import type { SiteState } from '../../../state/site.ts'
 import { specOf } from '../../../vm/spec/stored-spec.ts'
-import { replaces } from '../../../toolkit/assets.ts'
+import { isSetting, replaces } from '../../../toolkit/assets.ts'
 import { isOut, type Known, type Remedy, row } from './row.ts'
 
 const DAY_MS = 86_400_000
@@ -31,7 +31,7 @@ export function findLeftBehind(
       !isOut(peer) &&
       (kind === 'laptop' || [site, to].includes(mesh.peers[peer.id]?.site ?? '')) &&
       assetsOf(mesh, peer.id).some((each) => replaces(each, lost))
-    return (kind === 'alerts' || networkNamed(mesh, of) !== undefined) && !peers.some(serves)
+    return (isSetting(lost) || networkNamed(mesh, of) !== undefined) && !peers.some(serves)
   }
   return (mesh.leftBehind ?? []).filter((each) => nowMs - each.atMs < reportedMs(each) && isMissing(each))
 }
@@ -66,6 +66,11 @@ const REMEDIES: Record<Asset['kind'], (asset: Asset) => Remedy & { readonly text
     text: "Their targets were in the lost host's configuration, so nobody hears of the next failure. Add `alerts` to the configuration of a host, and restart its peer.",
     next: ['alert', 'test'],
     does: 'check the alerts of this host',
+  }),
+  ping: () => ({
+    text: 'Only the lost host had the URL, so its monitor hears of no backup. Give the URL again with --ping, in godwit site protect or vm backup.',
+    next: ['site', 'protect'],
+    does: "see the site's repositories",
   }),
 }
 const remedyOf = (asset: Asset) => REMEDIES[asset.kind](asset)

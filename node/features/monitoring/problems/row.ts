@@ -74,6 +74,8 @@ export type Known = {
   readonly abandonedSites?: readonly string[]
   /** The removed hosts of those sites whose VMs a spare can get. */
   readonly replaceableHosts?: readonly PeerName[]
+  /** The ids of the removed hosts whose VMs a spare is bringing back. */
+  readonly beingReplaced?: readonly string[]
   /** The details of the VMs whose remedy needs them, keyed by VM id. A VM is missing if its site has not answered. */
   readonly details?: ReadonlyMap<string, Detail>
   /**

@@ -118,6 +118,61 @@ test.serial('without consent no secret leaves the site, and what is left behind 
   t.notRegex(await lab.type('status'), /laptop anna/)
 })
 
+test.serial("a spare's site says that its monitor is not called, until it has the URL again", async (t) => {
+  const lab = await furnished(t)
+  const ping = 'site protect --backup /nas --ping https://monitor.example/token'
+  await lab.type(`${PROTECT} --share-secrets`)
+  await lab.type(ping)
+  burn(lab)
+  t.regex(await lab.type(`${REPLACE} --dry-run`), /behind: the --ping of the backups that home-1 wrote/)
+  plug(lab, await lab.type(`${REPLACE} --force --yes`))
+  t.regex(await lab.type('status'), /Left behind.*--ping/)
+  writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
+  await lab.type(`${ping} --key-file owner.key`, 0, 'box')
+  lab.run(10_000)
+  t.notRegex(await lab.type('status'), /--ping/)
+})
+
+test.serial('nobody is advised to fail over or delete a VM that a spare is bringing back', async (t) => {
+  const lab = await furnished(t)
+  await lab.type(`${PROTECT} --share-secrets`)
+  burn(lab)
+  const { rpc } = lab.context('parents-1')
+  const call = rpc.call.bind(rpc)
+  rpc.call = (...terms) => (terms[1] === 'vm.failover.plan' ? undefined : call(...terms))
+  plug(lab, await lab.type(`${REPLACE} --force --yes`))
+  t.regex(await lab.type('status'), /The spare of that host is bringing \w+ back.*godwit job list/s)
+  writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
+  const said = await lab.type('site restore /nas --key-file owner.key', 7, 'box')
+  t.regex(said, /a spare is still bringing home\/db back/)
+  t.notRegex(said, /--force/)
+})
+
+test.serial('a purge leaves its host no image of the user data', async (t) => {
+  const lab = await furnished(t)
+  await lab.type(PROTECT + ' --no-share-secrets')
+  await lab.type('vm snapshot create app first')
+  lab.run(60_000)
+  const { points, ports } = lab.context('home-1')
+  const { id } = lab.vm('app', 'home-1')
+  const seen = new Set<string>()
+  for (const line of [
+    'vm delete app --yes',
+    'vm undelete app',
+    'vm backup app --to /nas',
+    'vm delete app --purge --yes',
+  ]) {
+    for (const { point } of points.holdings.of(id)) seen.add(point.userData?.image ?? '')
+    await lab.type(line)
+    lab.run(20_000)
+  }
+  t.true(seen.size > 0 && !seen.has(''))
+  t.deepEqual(
+    [...seen].filter((image) => ports.manifests.has(image)),
+    [],
+  )
+})
+
 for (const [how, ...lines] of [
   ['a spare', `${REPLACE} --force --yes`],
   ['a plain token', 'peer remove home/home-1 --force --yes', 'token create --site home'],
