@@ -23,7 +23,7 @@ import { byHand, carryOut, lost, type Part, type Restoring, type Step, toRestore
 import { PARTS } from './parts.ts'
 import { unbar } from './release.ts'
 import { fleetRecord, hostRecord, vmRecord } from './shapes.ts'
-import { savedSetup } from './saved-setup.ts'
+import { type SavedSetup, savedSetup } from './saved-setup.ts'
 import { type SavedVm, savedVms, shouldRun, specHere, stepOf } from './vms.ts'
 
 export const SITE_RESTORE = {
@@ -42,7 +42,7 @@ export const SITE_RESTORE = {
       siteId: setup.siteId,
       at: new Date(setup.atMs).toISOString(),
       otherSites: isNewMesh ? setup.otherSites : [],
-      hosts: setup.hosts,
+      hosts: formerHosts(context, setup),
       steps: steps.map(({ run: _run, ...step }) => step),
       vms: vms.flatMap((vm) => {
         const live = specHereOf(context, vm)
@@ -150,6 +150,21 @@ function* stepsOfParts(context: Context, restoring: Restoring, phase: Part['phas
   }
   const unknown = phase === 'after' ? Object.keys(parts).filter((name) => !Object.hasOwn(PARTS, name)) : []
   return [...known, ...unknown.map(unread)]
+}
+
+/**
+ * Returns the hosts whose records the command opens. A spare saves the site's set-up as soon as it can open the
+ * repository, so the host that it has replaced stands in its place.
+ */
+function formerHosts({ agreement }: Context, { hosts, siteId }: SavedSetup): SavedSetup['hosts'] {
+  const { peers, removed = {} } = agreement.mesh.state
+  const replaced = Object.values(removed)
+    .filter(({ isReplaced, site }) => isReplaced === true && site === siteId)
+    .toSorted((a, b) => b.atMs - a.atMs)
+  return hosts.map(({ id, name }) => {
+    const former = id in peers ? replaced.find((each) => each.name === name) : undefined
+    return { id: former?.id ?? id, name }
+  })
 }
 
 function specHereOf({ agreement }: Context, { live }: SavedVm) {

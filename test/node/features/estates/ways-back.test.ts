@@ -7,7 +7,7 @@ import { networkNamed } from '../../../../node/state/networks.ts'
 import { audienceOf } from '../../../../node/vm/user-data/envelope.ts'
 import { splitSealed } from '../../../../node/vm/user-data/sealed-user-data.ts'
 import { decodeToken } from '../../../../protocols/join/token.ts'
-import { must } from '../../../../protocols/outcome.ts'
+import { type Done, must, ok } from '../../../../protocols/outcome.ts'
 import { realKeys } from '../../../../simulator/peer-keys.ts'
 import { furnish, Homelab, SECRET } from '../setups/homelab.ts'
 
@@ -132,6 +132,26 @@ test.serial("a spare's site says that its monitor is not called, until it has th
   lab.run(10_000)
   t.notRegex(await lab.type('status'), /--ping/)
 })
+
+test.serial(
+  "a spare that has saved the set-up meanwhile still gets the lost host's configuration",
+  async (t) => {
+    const lab = await furnished(t)
+    Object.assign(lab.context('home-1').ports, {
+      readConfig: (done: Done<string>) => done(ok(btoa('alerts: {}'))),
+    })
+    await lab.type(`${PROTECT} --share-secrets --backup /nas`)
+    burn(lab)
+    plug(lab, await lab.type(`${REPLACE} --force --yes`))
+    writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
+    await lab.type('site restore /nas --key-file owner.key --dry-run', 0, 'box')
+    lab.run(120_000)
+    t.regex(
+      await lab.type('site restore /nas --key-file owner.key', 0, 'box'),
+      /the configuration of home-1 is in/,
+    )
+  },
+)
 
 test.serial('nobody is advised to fail over or delete a VM that a spare is bringing back', async (t) => {
   const lab = await furnished(t)
