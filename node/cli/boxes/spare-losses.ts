@@ -51,6 +51,8 @@ function fateOf(site: string, { at, hasBackups, how, lostMs, name }: Plan['vms']
     return `${name} comes back as it was at ${localTime(at)}; what it wrote later is lost: ${humanDuration(lostMs ?? 0)}`
   if (how === 'anew')
     return `${name} has no replica and no backup: its data is lost, and its fleet makes it anew`
-  const next = hasBackups ? `; then: godwit backup restore REPOSITORY ${site}/${name}` : ''
+  const next = hasBackups
+    ? `; then: godwit vm delete ${site}/${name} --force, and godwit site restore REPOSITORY`
+    : ''
   return `${name} has no recovery point on a peer that answers, so the spare may not get it${next}`
 }

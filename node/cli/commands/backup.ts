@@ -371,8 +371,10 @@ async function restoreBackups(session: Session): Promise<number> {
   if ((terms.as ?? terms.point) !== undefined) usage('--as and --point are for one VM')
   await openRepository(session, path, false)
   const { volumes = [] } = await session.get('backup.list', { path })
-  for (const name of new Set(volumes.map((each) => `${each.site}/${each.name}`)))
-    session.note(`${name} is no VM; if it is gone: godwit volume restore ${name} --from ${path}`)
+  for (const name of new Set(volumes.map((each) => `${each.site}/${each.name}`))) {
+    const how = name.includes('/image:') ? `site restore ${path}` : `volume restore ${name} --from ${path}`
+    session.note(`${name} is no VM; if it is gone: godwit ${how}`)
+  }
   return restoreAll(session, path, terms)
 }
 

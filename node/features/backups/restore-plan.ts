@@ -118,7 +118,7 @@ function refuseStranded(context: Context, vm: FoundVm): never {
   if (hostsBeingReplaced(context.agreement.mesh.state).includes(vm.host))
     refuse({
       code: 'USAGE',
-      why: `a spare is still bringing ${name} back`,
+      why: `a spare is still replacing the host of ${name}`,
       next: 'the same command when godwit job list shows that it has ended',
     })
   const why = `${name} is still recorded on ${nameOfPeer(context, vm.host)}, which was removed`

@@ -27,6 +27,12 @@ export const VOLUME_RECOVERY = {
   *'backup.restore-volume'(context, { params }) {
     const { as, ifGone, path, to } = params
     const { backup, volume: saved } = yield* findVolumeBackup(context, params)
+    if (saved.isImage === true)
+      refuse({
+        code: 'USAGE',
+        why: `${saved.name} is an image, and no volume`,
+        next: `godwit site restore ${path}`,
+      })
     const own = sitesWithPeers(context).find(({ name }) => name === backup.site)
     const site = to === undefined && own !== undefined ? own : findSite(context, to)
     const volume = recordFor(backup, { ...saved, name: as ?? saved.name }, site)

@@ -9,6 +9,7 @@ import type { FoundVm } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { isTrusted } from '../../state/access/site-rights.ts'
 import { isRemoved } from '../../state/mesh.ts'
+import { hostsBeingReplaced } from '../../state/spares.ts'
 import { fullNameOf, reportedVms } from '../../toolkit/lookup.ts'
 import { mayRunAt, UNFINISHED } from '../../vm/restore-bars.ts'
 import { settingsOf, withSettings } from '../../vm/settings.ts'
@@ -32,6 +33,8 @@ export type SavedVm = {
   readonly replica: Found | undefined
   /** The VM that stands for this one in the mesh. */
   readonly live: FoundVm | undefined
+  /** What has to happen first, if the mesh still has the VM on a removed host. */
+  readonly obstacle: string | undefined
 }
 
 /** Returns the VMs of the set-up with their dependencies first, and the steps for the VMs that it no longer has. */
@@ -62,6 +65,7 @@ export function* savedVms(
       backup,
       replica,
       live,
+      obstacle: obstacleTo(context, id),
     })
   }
   const known = [...setup.vms, ...reported]
@@ -75,6 +79,15 @@ export function* savedVms(
     return byHand('vm', name, `${why}: godwit backup restore ${path} ${vm}`)
   })
   return { vms: stopOrder(vms).toReversed().flat(), deleted }
+}
+
+function obstacleTo(context: Context, id: string): string | undefined {
+  const { state } = context.agreement.mesh
+  const vm = reportedVms(context).find((each) => each.id === id && isRemoved(state, each.host))
+  if (vm === undefined) return undefined
+  return hostsBeingReplaced(state).includes(vm.host)
+    ? 'a spare is still replacing its host: wait until godwit job list shows the end'
+    : `it is still recorded on a removed host: first godwit vm delete ${fullNameOf(vm)} --force, unless vm failover finds something newer`
 }
 
 function* newerReplica(
@@ -102,6 +115,7 @@ export function stepOf(vm: SavedVm, restoring: Restoring): Step {
     )
   if (backup === undefined) return lost('vm', name, 'it has no backup here')
   const notes = [
+    vm.obstacle,
     replica !== undefined && 'it comes from a replica, which is newer than its backup',
     heldAt(vm, restoring).length > 0 &&
       `it stays off until godwit site release, because it may run at ${heldAt(vm, restoring).join(', ')}`,

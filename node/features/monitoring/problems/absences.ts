@@ -142,7 +142,8 @@ export const ABSENCES = {
       vms.filter(({ hostState, site }) => hostState === 'removed' && !abandonedSites.includes(site)),
     title: vmsThat('is on a host that was removed', 'are on hosts that were removed'),
     text: ([vm], { beingReplaced, refusals }) => {
-      if (beingReplaced?.includes(vm.hostId)) return `The spare of that host is bringing ${vm.name} back.`
+      if (beingReplaced?.includes(vm.hostId))
+        return `A spare is replacing that host, and gets ${vm.name} if another host has a recovery point of it.`
       const refusal = refusals?.get(vm.id)
       return `No other host starts ${vm.name} by itself.${refused(refusal && describeFailure(refusal))} If it has no copy or replica, godwit vm delete ${placeOf(vm)} --force gives it up. You can then restore it from a backup.`
     },

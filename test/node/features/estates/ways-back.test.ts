@@ -161,10 +161,12 @@ test.serial('nobody is advised to fail over or delete a VM that a spare is bring
   const call = rpc.call.bind(rpc)
   rpc.call = (...terms) => (terms[1] === 'vm.failover.plan' ? undefined : call(...terms))
   plug(lab, await lab.type(`${REPLACE} --force --yes`))
-  t.regex(await lab.type('status'), /The spare of that host is bringing \w+ back.*godwit job list/s)
+  t.regex(await lab.type('status'), /A spare is replacing that host.*godwit job list/s)
   writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
-  const said = await lab.type('site restore /nas --key-file owner.key', 7, 'box')
-  t.regex(said, /a spare is still bringing home\/db back/)
+  const restore = 'site restore /nas --key-file owner.key'
+  t.regex(await lab.type(`${restore} --dry-run`, 0, 'box'), /db .*a spare is still replacing its host/)
+  const said = await lab.type(restore, 7, 'box')
+  t.regex(said, /a spare is still replacing the host of home\/db/)
   t.notRegex(said, /--force/)
 })
 

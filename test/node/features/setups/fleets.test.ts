@@ -54,6 +54,11 @@ test.serial('a fleet comes back in a new mesh with its image, its secrets and it
   await protectedFleet(old, file)
   t.false(JSON.stringify([...(old.cluster.places.repositories.get('/nas')?.setups ?? [])]).includes(SECRET))
   t.regex(await old.type('backup list /nas'), /image:till-1-0-/)
+  const [, image] =
+    /(\S+image:\S+) is no VM; if it is gone: godwit site restore/.exec(
+      await old.type('backup restore /nas --all --yes'),
+    ) ?? []
+  t.regex(await old.type(`volume restore ${image} --from /nas`, 2), /is an image, and no volume/)
   const lab = new Homelab(t, 2, [HOME])
   lab.inherit(old)
   await lab.type(RESTORE)
