@@ -93,10 +93,14 @@ function answers(): Promise<string[]> {
 
 async function isWhole(t: ExecutionContext): Promise<void> {
   const expected = ['SSH', PASSWORD, 'SSH']
-  await until('the services', async () => String(await answers()) === String(expected), BOOT_MS).catch(
-    () => {},
-  )
-  t.deepEqual(await answers(), expected)
+  // The last look of the wait is judged, because a guest that still boots may be too slow for a further one.
+  let seen: string[] = []
+  await until(
+    'the services',
+    async () => String((seen = await answers())) === String(expected),
+    BOOT_MS,
+  ).catch(() => {})
+  t.deepEqual(seen, expected)
   const diff = () => tried(home, 'diff -f files --detailed-exitcode')
   await until('the fleet to settle', async () => (await diff()).code === 0, 180_000).catch(() => {})
   t.like(await diff(), { code: 0 })
