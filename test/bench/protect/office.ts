@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Answer } from '../../../node/rpc/operations.ts'
 import { runProgram } from '../../../node/base/program.ts'
 import { Mesh, must, type Peer, until } from '../../e2e/support.ts'
+import { keepLogs } from '../../faults/kept-logs.ts'
 import { buildGuestImage } from '../../guest/guest.ts'
 import { type Lab, openLab } from '../../lab/lab.ts'
 import { lower, type Row, row } from '../bench.ts'
@@ -91,6 +92,9 @@ export async function office(minutes: number, print: (line: string) => void): Pr
         'share',
       ),
     ]
+  } catch (error) {
+    print(`logs: ${keepLogs(mesh)}`)
+    throw error
   } finally {
     await mesh.close(() => lab.close())
   }
