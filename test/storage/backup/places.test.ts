@@ -101,7 +101,7 @@ test('the key of a stolen host opens nothing that is written later, and the new 
   t.true(await renew())
   const later = await save('new', 2)
 
-  t.deepEqual(await list(thief), { backups: [old], unreadable: [nameOf(later)] })
+  t.deepEqual(await list(thief), { backups: [old], unreadable: [nameOf(later)], isReplaced: true })
   await t.throwsAsync(
     toPromise((done) => thief.load(nas, later, TASK, done)),
     { message: /damaged/ },
