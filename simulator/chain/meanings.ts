@@ -189,6 +189,10 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
     about: ({ spec }) => spec.barred?.startsWith('it was restored') === true,
     touches: /^(barred|wanted)$/,
   }),
+  'site release': () => ({
+    about: ({ spec }) => spec.barred?.includes('in the old mesh') === true,
+    touches: /^(barred|wanted)$/,
+  }),
   'backup prune': ({ rest }) => ({ about: rest.slice(1), destroys: /^backups/ }),
   'vm failover': ({ flag, rest }) => ({
     about: rest.length > 0 ? rest : lastSeenOn(flag('host')),

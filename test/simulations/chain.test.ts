@@ -41,14 +41,10 @@ const FREE_VOLUME = readScript(`
 65 office-1$ godwit volume restore hill/album --from /vault --plain
 `)
 
-/** The errand that restores a site seldom reaches its release. */
-const SITE_RESTORE = readScript(`
-20 office-1$ godwit vm create journal --image base
-25 office-1$ godwit vm backup journal --to /reel --plain
-30 office-1$ godwit vm delete journal --yes
-35 office-1$ godwit site restore /reel --plain --yes
-45 office-1$ godwit site release --yes
-50 office-1$ godwit site confirm
+/** Only a restore into another mesh holds a VM, and the chain has one mesh. So this VM gets its bar by hand. */
+const RELEASE = readScript(`
+20 office-1$ godwit vm create --site office --yes --no-start -f - <<< '{"name":"journal","disks":[{"image":"base"}],"barred":"it was restored, but it may run in the old mesh, at parents"}'
+35 office-1$ godwit site release --yes
 `)
 
 longSerial("a shop's free volume comes back from the office's backup", async (t) => {
@@ -98,7 +94,7 @@ longSerial(
     })
     for (const [claim, times] of total.claims) t.true(times > 0, `no seed has tried the claim "${claim}"`)
     const reached: string[] = []
-    for (const script of [LOST_SITE, KEPT_COPY, EVACUATION, FREE_VOLUME, SITE_RESTORE, await starvation()]) {
+    for (const script of [LOST_SITE, KEPT_COPY, EVACUATION, FREE_VOLUME, RELEASE, await starvation()]) {
       const report = await runHere(CHAIN, { ...JOB, script }, 1)
       t.deepEqual(report.findings.map(printFinding), [])
       reached.push(...report.reached)
