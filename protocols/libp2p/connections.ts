@@ -104,6 +104,12 @@ export class Connections {
     this.#lookUp = lookUp
     this.#log = log
     this.#kept = new KeptPeers(libp2p.peerId.toString(), gate)
+    libp2p.addEventListener('connection:open', ({ detail }) =>
+      detail.addEventListener('close', ({ error, local }) => {
+        const why = error?.message ?? `closed by ${local ? 'this' : 'the other'} end`
+        log(`${detail.remotePeer.toString()}: a connection ended, ${why}`)
+      }),
+    )
     libp2p.addEventListener('connection:close', ({ detail }) => this.#ended(detail))
     this.#keepTimer = everyOnBeat(KEEP_MS, () => this.#keep())
   }
