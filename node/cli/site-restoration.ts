@@ -109,7 +109,7 @@ export async function releaseSite(session: Session): Promise<number> {
   const steps = isDue ? await session.get('site.release', { dryRun: false }) : planned
   await session.showItem('restore-step', steps)
   if (planned.length === 0) session.noteLast('no VM of this site waits for its release')
-  return exitOf(steps)
+  return steps.some(({ action }) => action === 'by hand') ? PARTIAL : exitOf(steps)
 }
 
 const failedStep =

@@ -14,11 +14,19 @@ const fleetCommand =
   (verb: string) =>
   ([{ fleet, site }]: Cases<FleetSiteView>): string[] => ['godwit', 'fleet', verb, fleet, '--site', site]
 
+/** Whether a rollout has stalled because this site is held after a restore, which `unreleased-vm` reports. */
+const awaitsRelease = ({ sites, state }: FleetStatus, { status, unreleased = [] }: Known): boolean =>
+  state === 'stalled' &&
+  unreleased.length > 0 &&
+  sites.some((each) => each.site === status.site && each.state === 'held')
+
 export const FLEET_ROWS = {
   'stopped-rollout': row<FleetStatus>({
     level: 'act',
-    of: ({ fleets = [], nowMs }) =>
-      fleets.filter((fleet) => hasStopped(fleet, nowMs) && !fleet.awaitsPromotion),
+    of: (known) =>
+      (known.fleets ?? []).filter(
+        (fleet) => hasStopped(fleet, known.nowMs) && !fleet.awaitsPromotion && !awaitsRelease(fleet, known),
+      ),
     title: (fleets) => `The rollout of ${namesOf(fleets)} has stopped`,
     text: ([{ name, state, why }], known) =>
       `${sentence(why, known)} ${state === 'failed' ? 'It was withdrawn, and goes to no further site.' : `It goes on when they can take part again, or after godwit fleet promote ${name}.`}`,

@@ -339,7 +339,7 @@ test.serial('a held VM is not released before it has its secrets', async (t) => 
   const lab = blankAfter(t, old)
   writeFileSync(join(lab.folder, 'nas.key'), await old.type('backup key /nas'))
   await lab.type('site restore /nas --key-file nas.key', 7)
-  t.regex(await lab.type('site release'), /app +by hand .*it stays off: .*its restore has not ended/)
+  t.regex(await lab.type('site release', 7), /app +by hand .*it stays off: .*its restore has not ended/)
   await lab.type(RESTORE)
   t.regex(await lab.type('status'), /Restored, but held: app.*godwit site release/s)
   await lab.type('site release')
