@@ -1,4 +1,5 @@
 /** `vm backup`, and the commands on the backups in a folder or a bucket. */
+import { IMAGE_PREFIX } from '../../vm/backup-labels.ts'
 import { DEFAULT_BACKUP_KEEP, storedSpan } from '../../vm/protection/protection.ts'
 import { specChangesFor } from '../../vm/protection/rule-changes.ts'
 import type { BackupRule } from '../../vm/spec/spec-protection.ts'
@@ -372,7 +373,9 @@ async function restoreBackups(session: Session): Promise<number> {
   await openRepository(session, path, false)
   const { volumes = [] } = await session.get('backup.list', { path })
   for (const name of new Set(volumes.map((each) => `${each.site}/${each.name}`))) {
-    const how = name.includes('/image:') ? `site restore ${path}` : `volume restore ${name} --from ${path}`
+    const how = name.includes(`/${IMAGE_PREFIX}`)
+      ? `site restore ${path}`
+      : `volume restore ${name} --from ${path}`
     session.note(`${name} is no VM; if it is gone: godwit ${how}`)
   }
   return restoreAll(session, path, terms)

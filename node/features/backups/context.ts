@@ -2,7 +2,8 @@
  * Defines the parts of the peer that the backups feature can use. The feature may import only the features that are
  * named here.
  *
- * Other features may import: drill-watch.ts, drill.ts, finding-reports.ts, pings.ts, repository.ts, site-images.ts.
+ * Other features may import: drill-watch.ts, drill.ts, finding-reports.ts, pings.ts, repository.ts, restore-plan.ts,
+ * site-images.ts.
  */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfEarlyStarts } from '../early-starts/context.ts'

@@ -14,10 +14,7 @@ import { inProject } from '../../state/access/projects.ts'
 import type { SiteState } from '../../state/site.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import { freeVolumes } from '../../state/volumes.ts'
-
-/** The prefix of a volume's name where commands take or show the name of a backup's VM, as in `volume:data`. */
-export const VOLUME_PREFIX = 'volume:'
-export const IMAGE_PREFIX = 'image:'
+import { IMAGE_PREFIX, VOLUME_PREFIX } from '../../vm/backup-labels.ts'
 
 /** A free volume, or an image in the form of one. */
 export type Savable = VolumeRecord & { readonly isImage?: boolean | undefined }

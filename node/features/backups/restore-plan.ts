@@ -32,7 +32,8 @@ const AS_COPY = '--as NAME makes a copy without a network'
 export function* planRestore(context: Context, order: Order, chosen: Chosen): Routine<RestorePlan> {
   const { name, vm } = chosen.backup.point
   const plan = decide(context, order, chosen, yield* resolveMachine(context, vm, chosen.twins))
-  if (plan.kind === 'in place') return isStranded(context, plan.vm) ? refuseStranded(context, plan.vm) : plan
+  if (plan.kind === 'in place')
+    return isStranded(context, plan.vm) ? refuse({ code: 'USAGE', ...whyStranded(context, plan.vm) }) : plan
   const namesake = yield* askSite(context, plan.site, 'vm.find', { name })
   return namesake.vm?.name === name ? refuseName(context, order, chosen, plan.site) : plan
 }
@@ -106,24 +107,24 @@ function inPlace(
   refuse({ code: 'USAGE', why, next: `godwit vm move ${fullNameOf(vm)} --to ${order.to}` })
 }
 
-const isStranded = ({ agreement }: Context, { host }: FoundVm): boolean =>
+export const isStranded = ({ agreement }: Context, { host }: FoundVm): boolean =>
   isRemoved(agreement.mesh.state, host)
 
 /**
- * Refuses to restore a VM whose host was removed. The operator must give the VM up explicitly, because a standby copy
+ * Says why a VM whose host was removed is not restored. The operator must give the VM up explicitly, because a standby copy
  * or a replica may be newer than the backup.
  */
-function refuseStranded(context: Context, vm: FoundVm): never {
+export function whyStranded(context: Context, vm: FoundVm): { why: string; next: string } {
   const name = fullNameOf(vm)
   if (hostsBeingReplaced(context.agreement.mesh.state).includes(vm.host))
-    refuse({
-      code: 'USAGE',
+    return {
       why: `a spare is still replacing the host of ${name}`,
       next: 'the same command when godwit job list shows that it has ended',
-    })
-  const why = `${name} is still recorded on ${nameOfPeer(context, vm.host)}, which was removed`
-  const next = `godwit vm failover ${name} --force if it has a copy or a replica; otherwise godwit vm delete ${name} --force, and then the same command`
-  refuse({ code: 'USAGE', why, next })
+    }
+  return {
+    why: `${name} is still recorded on ${nameOfPeer(context, vm.host)}, which was removed`,
+    next: `godwit vm failover ${name} --force if it has a copy or a replica; otherwise godwit vm delete ${name} --force, and then the same command`,
+  }
 }
 
 /**

@@ -13,7 +13,8 @@ import { proposeSite } from '../../toolkit/logs.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import { readBackup } from './backup-jobs.ts'
 import type { Context } from './context.ts'
-import { IMAGE_PREFIX, type Savable } from './free-volumes.ts'
+import { IMAGE_PREFIX } from '../../vm/backup-labels.ts'
+import type { Savable } from './free-volumes.ts'
 
 /** The longest start of a name that leaves room for a suffix. */
 const STEM_LENGTH = 48

@@ -15,7 +15,7 @@ import { type Job, startJob } from '../../toolkit/jobs/runner.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import { describePoint, pullImages } from '../points/point-jobs.ts'
 import { readBackup, startVmJob } from './backup-jobs.ts'
-import { VOLUME_PREFIX } from './free-volumes.ts'
+import { VOLUME_PREFIX } from '../../vm/backup-labels.ts'
 import { findVolumeBackup } from './selection.ts'
 import type { Context, Handlers } from './context.ts'
 

@@ -8,8 +8,6 @@ import { stopOrder } from '../../reconcile/stop-order.ts'
 import type { FoundVm } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { isTrusted } from '../../state/access/site-rights.ts'
-import { isRemoved } from '../../state/mesh.ts'
-import { hostsBeingReplaced } from '../../state/spares.ts'
 import { fullNameOf, reportedVms } from '../../toolkit/lookup.ts'
 import { mayRunAt, UNFINISHED } from '../../vm/restore-bars.ts'
 import { settingsOf, withSettings } from '../../vm/settings.ts'
@@ -17,6 +15,7 @@ import { withBridges } from '../../vm/spec/bridge-map.ts'
 import type { VmSpec } from '../../vm/spec/spec.ts'
 import { specOf, writeSpec } from '../../vm/spec/stored-spec.ts'
 import { isSameMachine } from '../../vm/twins.ts'
+import { isStranded, whyStranded } from '../backups/restore-plan.ts'
 import { findPoints, type Found } from '../points/catalog.ts'
 import type { Context } from './context.ts'
 import { byHand, kept, lost, type Restoring, type Step } from './part.ts'
@@ -45,7 +44,9 @@ export function* savedVms(
 ): Routine<{ vms: SavedVm[]; deleted: Step[] }> {
   const backups = all.filter(({ volume }) => volume === undefined)
   // A VM on a removed host is tried like a missing one, so that its refusal says how to give it up.
-  const reported = reportedVms(context).filter(({ host }) => !isRemoved(context.agreement.mesh.state, host))
+  const { reported = [], stranded = [] } = Object.groupBy(reportedVms(context), (vm) =>
+    isStranded(context, vm) ? 'stranded' : 'reported',
+  )
   const vms: SavedVm[] = []
   for (const { id, name } of setup.vms.filter((vm) => vm.id === (only ?? vm.id))) {
     const record = yield* setup.read(`vm-${id}`, vmRecord)
@@ -57,6 +58,8 @@ export function* savedVms(
     const live = twins.find((vm) => vm.id === id) ?? twins.find((vm) => vm.name === name) ?? twins[0]
     const described = record ?? backup?.point
     const replica = live || isNewMesh ? undefined : yield* newerReplica(context, id, backup, atMs)
+    const former = stranded.find((vm) => vm.id === id)
+    const obstacle = former && whyStranded(context, former)
     vms.push({
       id,
       name,
@@ -65,7 +68,7 @@ export function* savedVms(
       backup,
       replica,
       live,
-      obstacle: obstacleTo(context, id),
+      obstacle: obstacle && `${obstacle.why}: ${obstacle.next}`,
     })
   }
   const known = [...setup.vms, ...reported]
@@ -79,15 +82,6 @@ export function* savedVms(
     return byHand('vm', name, `${why}: godwit backup restore ${path} ${vm}`)
   })
   return { vms: stopOrder(vms).toReversed().flat(), deleted }
-}
-
-function obstacleTo(context: Context, id: string): string | undefined {
-  const { state } = context.agreement.mesh
-  const vm = reportedVms(context).find((each) => each.id === id && isRemoved(state, each.host))
-  if (vm === undefined) return undefined
-  return hostsBeingReplaced(state).includes(vm.host)
-    ? 'a spare is still replacing its host: wait until godwit job list shows the end'
-    : `it is still recorded on a removed host: first godwit vm delete ${fullNameOf(vm)} --force, unless vm failover finds something newer`
 }
 
 function* newerReplica(

@@ -19,16 +19,18 @@ export const placedIn = ({ vms }: Pick<SiteState, 'vms'>, { members }: SiteFleet
  */
 export function userDataOfFleet(site: SiteState, vm: VmId): string | undefined {
   const fleet = fleetOfVm(site, vm)
-  const { spec, userDataDigest } = termsOf(fleet)
+  const { spec, userDataDigest } = termsOf(fleet?.head.target)
   const isSame = fleet?.members.some((each) => each.vm === vm && each.has.userDataDigest === userDataDigest)
   return isSame ? spec?.cloudInit?.userData : undefined
 }
 
 /** Returns the user data of a fleet's target revision, with its sealed secrets. */
-export const userDataOfTarget = (fleet: SiteFleet): string => termsOf(fleet).spec?.cloudInit?.userData ?? ''
+export const userDataOfTarget = (fleet: SiteFleet): string =>
+  termsOf(fleet.head.target).spec?.cloudInit?.userData ?? ''
 
-const termsOf = (fleet: SiteFleet | undefined) =>
-  JSON.parse(fleet?.head.target?.terms ?? '{}') as {
+const termsOf = (target: SiteFleet['head']['target']) =>
+  JSON.parse(target?.terms ?? '{}') as {
+    images?: SiteImage[]
     spec?: { cloudInit?: { userData: string } }
     userDataDigest?: string
   }
@@ -36,7 +38,7 @@ const termsOf = (fleet: SiteFleet | undefined) =>
 /** Returns the images of the revision that a fleet's VMs are to run at this site. A fleet of hosts has none. */
 export const imagesOfFleet = derived(
   (target: NonNullable<SiteFleet['head']['target']>): Omit<SiteImage, 'name'>[] => {
-    const { images = [], spec } = JSON.parse(target.terms ?? '{}') as { images?: SiteImage[]; spec?: object }
+    const { images = [], spec } = termsOf(target)
     return spec === undefined ? [] : images
   },
 )

@@ -19,7 +19,7 @@ import {
   runningTwinOf,
   vmCommand,
 } from './row.ts'
-import { isOldHostBack, isOnSpare, type TakenVm } from './takeovers.ts'
+import { isOldHostBack, isOnSpare, isTaken, type TakenVm } from './takeovers.ts'
 import type { Cause } from '../../../../protocols/causes.ts'
 
 /** Builds the fields of a problem row that tell the operator what to type, from the remedy for the row's first case. */
@@ -271,13 +271,18 @@ export function forBackup(vm: VmView, known: Known): Remedy {
       next: ['godwit', 'backup', 'verify', to],
       does: 'repeat it, once you have made a new backup and pruned those that cannot be restored',
     }
-  return kind === 'drill'
-    ? {
-        on,
-        next: ['godwit', 'backup', 'drill', to, placeOf(vm)],
-        does: 'repeat the drill, once the cause is mended',
-      }
-    : { on, next: vmCommand('backup', [vm], '--to', to), does: 'write one now, once the cause is mended' }
+  if (kind === 'drill')
+    return {
+      on,
+      next: ['godwit', 'backup', 'drill', to, placeOf(vm)],
+      does: 'repeat the drill, once the cause is mended',
+    }
+  const forSpare =
+    isTaken(vm) && isOnSpare(vm) && on.id === vm.hostId
+      ? `; a spare gets the key, the images and the free volumes from godwit site restore ${to} --key-file FILE`
+      : ''
+  const does = `write one now, once the cause is mended${forSpare}`
+  return { on, next: vmCommand('backup', [vm], '--to', to), does }
 }
 
 export function forTaken(vm: TakenVm, known: Known): Remedy {

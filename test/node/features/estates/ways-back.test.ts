@@ -164,7 +164,10 @@ test.serial('nobody is advised to fail over or delete a VM that a spare is bring
   t.regex(await lab.type('status'), /A spare is replacing that host.*godwit job list/s)
   writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
   const restore = 'site restore /nas --key-file owner.key'
-  t.regex(await lab.type(`${restore} --dry-run`, 0, 'box'), /db .*a spare is still replacing its host/)
+  t.regex(
+    await lab.type(`${restore} --dry-run`, 0, 'box'),
+    /db .*a spare is still replacing the host of home\/db/,
+  )
   const said = await lab.type(restore, 7, 'box')
   t.regex(said, /a spare is still replacing the host of home\/db/)
   t.notRegex(said, /--force/)
@@ -257,6 +260,7 @@ test.serial(
     burn(lab)
     plug(lab, await lab.type(`${REPLACE} --force --yes`))
     t.regex(await lab.type('volume list', 0, 'box'), /photos +home +lost/)
+    t.regex(await lab.type('status', 0, 'box'), /a spare gets the key.*godwit site restore \/nas/)
     await lab.type('site restore /nas --key-file owner.key', 0, 'box')
     lab.run(120_000)
     t.regex(await lab.type('volume list', 0, 'box'), /photos +home +free/)
@@ -264,6 +268,23 @@ test.serial(
     await lab.type('vm create fresh --image base', 0, 'box')
   },
 )
+
+test.serial('the token for a spare says how a VM without a replica comes back', async (t) => {
+  const lab = await furnished(t)
+  await lab.type('vm protect db --no-replicas --yes')
+  await lab.type(`${PROTECT} --share-secrets --backup /nas`)
+  writeFileSync(join(lab.folder, 'owner.key'), lab.ownerKey)
+  burn(lab)
+  t.regex(
+    await lab.type(`${REPLACE} --dry-run`),
+    /db has no recovery point.*godwit vm delete home\/db --force, and godwit site restore/,
+  )
+  plug(lab, await lab.type(`${REPLACE} --force --yes`))
+  await lab.type('vm delete home/db --force --yes', 0, 'box')
+  await lab.type('site restore /nas --key-file owner.key', 0, 'box')
+  lab.run(60_000)
+  t.deepEqual(lab.running(), ['home/app', 'home/db'])
+})
 
 test.serial("the advice for a writer that has left keeps the VMs in their site's rule", async (t) => {
   const lab = new Homelab(t, 1, [HOME, PARENTS])
