@@ -7,7 +7,7 @@
 import { setFlagsFromString } from 'node:v8'
 
 const MIB = 1024 ** 2
-const PERIOD_MS = 10_000
+const PERIOD_MS = 2_000
 
 /**
  * A memory-saving flag of V8 is lifted once `fromBytes` bytes have flowed in one period, until the end of a period with
@@ -18,18 +18,18 @@ const PERIOD_MS = 10_000
  *
  * V8 counts buffers against the room that it gives a heap to grow. Left to itself it marks the whole heap for about
  * every 10 MiB of them, which takes more CPU than zstd. Only work that leaves many buffers behind gets more room,
- * because the heap may then grow fourfold. Below 64 MiB a period the room stays small, because the garbage of an
+ * because the heap may then grow fourfold. At lower rates the room stays small, because the garbage of an
  * office that receives replicas all day would otherwise reach 100 MiB.
  */
 const FLAGS = [
   { lean: '--no-sparkplug', fast: '--sparkplug', of: 'all', fromBytes: 128 * 1024 },
-  { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=50', of: 'all', fromBytes: 8 * MIB },
+  { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=50', of: 'all', fromBytes: 2 * MIB },
   { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=0', of: 'all', fromBytes: 64 * MIB },
   {
     lean: '--heap-growing-percent=10',
     fast: '--heap-growing-percent=300',
     of: 'garbage',
-    fromBytes: 64 * MIB,
+    fromBytes: 32 * MIB,
   },
 ] as const
 

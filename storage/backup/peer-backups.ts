@@ -160,9 +160,10 @@ class PlaceProcess {
       errorOf: (why) => unusable(terms.place, `the process that works on it has ended: ${why}`),
       handlers: {
         ...capHandlers(shaper),
-        images: async ({ args, method }: { method: keyof LocalImages; args: unknown[] }) => ({
-          value: await (Reflect.apply(images[method], undefined, args) as Promise<unknown>),
-        }),
+        images: async ({ args, method }: { method: keyof LocalImages; args: unknown[] }) => {
+          const value = await (Reflect.apply(images[method], undefined, args) as Promise<unknown>)
+          return { value, transfer: method === 'read' ? [(value as Uint8Array<ArrayBuffer>).buffer] : [] }
+        },
         progress: ({ figures, id }: { id: number; figures: Figures }) => ({
           value: this.#progress(id, figures),
         }),

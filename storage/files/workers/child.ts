@@ -9,6 +9,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { giveBack } from '../../../protocols/buffers.ts'
 import { closingOthers } from '../../../protocols/descriptors.ts'
 import { compiledCode } from './compiled-code.ts'
 import { type Handlers, type Message, ThreadCalls } from './thread-calls.ts'
@@ -57,7 +58,11 @@ export class Child {
       for (const handle of [child, child.channel]) handle?.[isWaiting ? 'ref' : 'unref']()
     }
     // Send errors are ignored, because a call that cannot be sent fails anyway when the process exits.
-    const send = (message: Message): void => void (child.connected && child.send(message, () => {}))
+    const send = (message: Message, transfer: readonly ArrayBuffer[]): void => {
+      if (child.connected) child.send(message, () => {})
+      // A message is copied when it is sent, so the buffers that a thread would have taken over can be used again.
+      for (const buffer of transfer) giveBack(new Uint8Array(buffer))
+    }
     this.calls = new ThreadCalls({ send, waits }, handlers)
     child.on('message', (message: Message) => this.calls.receive(message))
     this.exited = new Promise<string>((resolve) => {

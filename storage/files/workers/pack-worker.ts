@@ -176,34 +176,49 @@ const TASKS: Tasks = {
   },
   compress({ content, level, dictionary }) {
     const options: ZstdOptions = { params: { [constants.ZSTD_c_compressionLevel]: level } }
-    return new Uint8Array(
-      zstdCompressSync(content, dictionary === undefined ? options : { ...options, dictionary }),
-    )
+    return moved(zstdCompressSync(content, dictionary === undefined ? options : { ...options, dictionary }))
   },
-  unpack: (chunks) => chunks.map((chunk) => new Uint8Array(storedContent(chunk))),
-  fingerprints: (chunk) => new Uint8Array(fingerprintsOf(storedContent(chunk))),
-  seal: ({ id, content }) => (chunkIdOf(content) === id ? [new Uint8Array(pack(content))] : []),
+  unpack: (chunks) => chunks.map((chunk) => moved(storedContent(chunk))),
+  fingerprints: (chunk) => freeing(storedContent(chunk), (content) => moved(fingerprintsOf(content))),
+  seal: ({ id, content }) => (chunkIdOf(content) === id ? [moved(pack(content))] : []),
   press: ({ literals, level, dictionary }) =>
-    new Uint8Array(encodeDelta([literals], level, dictionary.map(storedContent))),
+    freeing(dictionary.map(storedContent), (contents) => moved(encodeDelta([literals], level, contents))),
   patch(chains) {
     const patches = chains.map((chain) =>
       patchBetween({ chain: chain.slice(0, -1) }, chain.at(-1) as Uint8Array),
     )
-    return patches.map((patch) => patch && new Uint8Array(patch))
+    return patches.map((patch) => patch && moved(patch))
   },
-  patchOn: ({ base, frame }) => new Uint8Array(patchBetween(base, frame) ?? []),
-  join: ({ chunkBytes, patches }) => new Uint8Array(joinedPatches(patches, chunkBytes) ?? []),
-  content: ({ id, chain }) => new Uint8Array(rebuilt(id, chain) ?? []),
-  rebuild({ id, chain, form }) {
-    const content = rebuilt(id, chain)
-    for (const frame of chain) free(frame)
-    if (content === undefined) return []
-    const frame = FRAME_MAKERS[form](content)
-    const copy = new Uint8Array(frame)
-    for (const each of [content, frame]) free(each)
-    return [copy]
-  },
+  patchOn: ({ base, frame }) => moved(patchBetween(base, frame)),
+  join: ({ chunkBytes, patches }) => moved(joinedPatches(patches, chunkBytes)),
+  content: ({ id, chain }) => moved(rebuilt(id, chain)),
+  rebuild: ({ id, chain, form }) =>
+    freeing(rebuilt(id, chain), (content) => (content ? [moved(FRAME_MAKERS[form](content))] : [])),
 }
+
+/** The tasks that keep or return the buffers of their input. All others free them. */
+const KEEPING: ReadonlySet<Task> = new Set(['scan', 'pack', 'compare', 'write'])
+
+/**
+ * Frees all buffers in `value` after their use. Left to the garbage collector, they would take 18 MiB in each worker, and
+ * new memory would have to be mapped again and again.
+ */
+function freeing<T, R>(value: T, use: (value: T) => R): R {
+  try {
+    return use(value)
+  } finally {
+    for (const bytes of buffersIn(value)) free(bytes)
+  }
+}
+
+function buffersIn(value: unknown): Uint8Array[] {
+  if (value instanceof Uint8Array) return [value]
+  return value instanceof Object ? Object.values(value).flatMap(buffersIn) : []
+}
+
+/** Moves a library's result into a buffer of its own size, which can be transferred. */
+const moved = (bytes: Uint8Array = new Uint8Array()): Uint8Array =>
+  freeing(bytes, (content) => new Uint8Array(content))
 
 function contentsOf({ chunks, from }: Scan): Uint8Array[] {
   const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
@@ -263,18 +278,16 @@ function piecesOf(
 
 /** Returns the large buffers in a task's result, which are transferred to the main thread without a copy. */
 function transferOf(value: Output<Task>): ArrayBuffer[] {
-  if (value === undefined) return []
+  if (value === undefined || 'hashes' in value) return []
   if ('room' in value) return [value.room]
-  if ('writes' in value)
-    return [value.writes.data, ...value.chunks.flatMap(({ patch }) => patch ?? [])].map(
-      ({ buffer }) => buffer as ArrayBuffer,
-    )
-  return value instanceof Uint8Array ? [value.buffer as ArrayBuffer] : []
+  const large = 'writes' in value ? [value.writes.data, value.chunks.map(({ patch }) => patch)] : value
+  return buffersIn(large).map(({ buffer }) => buffer as ArrayBuffer)
 }
 
 serve({
   task: <T extends Task>({ task, input }: { task: T; input: Input<T> }) => {
-    const value = (TASKS[task] as (input: Input<T>) => Output<T>)(input)
+    const run = TASKS[task] as (input: Input<T>) => Output<T>
+    const value = KEEPING.has(task) ? run(input) : freeing(input, run)
     return { value, transfer: transferOf(value) }
   },
 })
