@@ -46,6 +46,8 @@ const TOOLS = [
         ['ssh', 'openssh-client'],
         ['psql', 'postgresql-client'],
         ['lzop', 'lzop'],
+        ['restic', 'restic'],
+        ['rsync', 'rsync'],
         ['swtpm', 'swtpm'],
         ['swtpm_setup', 'swtpm-tools'],
         ['/usr/libexec/tangd', 'tang-common'],

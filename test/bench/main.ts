@@ -22,6 +22,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: 'a server that boots while its disk crosses a slow link, beside stock QEMU; --gib 20; --case local,qemu,early,recorded,faults',
     load: async () => (await import('./early.ts')).early,
   },
+  everyday: {
+    what: 'operations from typing to the prompt, and the work that they leave, beside the plain tools; --case "moves large,pool"; --full: three runs',
+    load: async () => (await import('./everyday.ts')).everyday,
+  },
   failover: {
     what: 'an armed VM when a plug is pulled, and what its copy costs; --case leader: time without a leader',
     load: async () => (await import('./failover.ts')).failover,
