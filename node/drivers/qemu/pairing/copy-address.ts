@@ -31,10 +31,30 @@ export async function addressToward(host: string, listen: readonly string[]): Pr
 export const exportName = (session: string, slot: number): string => `${session}-${slot}`
 
 const KEY_USER = 'godwit'
-/** Returns the path of the pre-shared key file. QEMU is given only the folder, and expects this file name. */
-export const keyFileIn = (folder: string): string => join(folder, 'keys.psk')
-export const writeKey = (folder: string, key: string): Promise<void> =>
-  writeFile(keyFileIn(folder), `${KEY_USER}:${key}\n`, { mode: 0o600 })
+/** The group ffdhe2048 of RFC 7919. Without a group, QEMU searches a new prime for each server's key, which takes 0.3 s. */
+const DH_GROUP = `-----BEGIN DH PARAMETERS-----
+MIIBCAKCAQEA//////////+t+FRYortKmq/cViAnPTzx2LnFg84tNpWp4TZBFGQz
++8yTnc4kmz75fS/jY2MMddj2gbICrsRhetPfHtXV/WVhJDP1H18GbtCFY2VVPe0a
+87VXE15/V8k1mE8McODmi3fipona8+/och3xWKE2rec1MKzKT0g6eXq8CrGCsyT7
+YdEIqUuyyOP7uWrat2DX9GgdT0Kj3jlN9K5W7edjcrsZCwenyO4KbXCeAvzhzffi
+7MA0BM0oNC9hkXL+nOmFg/+OTxIy7vKBg8P+OxtMb61zO7X8vC7CIAXFjvGDfRaD
+ssbzSibBsu/6iGtCOGEoXJf//////////wIBAg==
+-----END DH PARAMETERS-----
+`
+
+/** Returns the paths of the pre-shared key and of the group. QEMU is given only the folder, and expects these names. */
+export const keyFilesIn = (folder: string) =>
+  [join(folder, 'keys.psk'), join(folder, 'dh-params.pem')] as const
+
+export async function writeKey(folder: string, key: string): Promise<void> {
+  const [keyFile, groupFile] = keyFilesIn(folder)
+  await writeFile(keyFile, `${KEY_USER}:${key}\n`, { mode: 0o600 })
+  await writeFile(groupFile, DH_GROUP)
+}
+
+export async function forgetKey({ folder }: KeyPlace): Promise<void> {
+  for (const path of keyFilesIn(folder)) await rm(path, { force: true })
+}
 
 /** A folder from which QEMU can read a key file, and QEMU's user if it differs from the peer's user. */
 export type KeyPlace = { readonly folder: string; readonly user: number | undefined }
@@ -49,16 +69,16 @@ type Key = {
  * Gives QEMU a TLS pre-shared key, replacing any object with the same id. A client reads its key only once, so the key
  * file is kept only for a server.
  */
-export async function addKey(qmp: Qmp, { key, ...terms }: Key, { folder, user }: KeyPlace): Promise<void> {
-  const path = keyFileIn(folder)
+export async function addKey(qmp: Qmp, { key, ...terms }: Key, place: KeyPlace): Promise<void> {
+  const { folder, user } = place
   const { endpoint, id } = terms
   await qmp.execute('object-del', { id }).catch(() => {})
   try {
     await writeKey(folder, key)
-    if (user !== undefined) await chown(path, user, user)
+    if (user !== undefined) for (const path of keyFilesIn(folder)) await chown(path, user, user)
     const named = endpoint === 'client' && { username: KEY_USER }
     await qmp.execute('object-add', { 'qom-type': 'tls-creds-psk', ...terms, dir: folder, ...named })
   } finally {
-    if (endpoint === 'client') await rm(path, { force: true })
+    if (endpoint === 'client') await forgetKey(place)
   }
 }

@@ -4,8 +4,8 @@
  *
  *   keeper.sh ──▶ copy-sockets.pl ──▶ confine.sh ──▶ qemu-storage-daemon
  *
- * Its folder exists from before its start until after its end. Besides the keeper's files it has `keys.psk`, `port`,
- * `cgroup` and `qmp.sock`.
+ * Its folder exists from before its start until after its end. Besides the keeper's files it has `keys.psk`,
+ * `dh-params.pem`, `port`, `cgroup` and `qmp.sock`.
  */
 import { randomUUID } from 'node:crypto'
 import { mkdir, readFile, realpath, rm, writeFile } from 'node:fs/promises'
@@ -26,7 +26,7 @@ import { chainUnder } from '../disks/files/overlay-header.ts'
 import { connectQmp, type Qmp } from '../qmp.ts'
 import { COPY_TOOLS, missingTools, toolMissing } from '../../common/tools.ts'
 import { poll } from '../../common/waits.ts'
-import { exportName, keyFileIn, writeKey } from './copy-address.ts'
+import { exportName, keyFilesIn, writeKey } from './copy-address.ts'
 
 const PROGRAM = 'qemu-storage-daemon'
 const SOCKETS = join(import.meta.dirname, 'copy-sockets.pl')
@@ -73,7 +73,7 @@ export async function startDaemon(folder: MachineFolder, terms: CopyDaemonOption
     )
     const paths = disks.map(({ path }) => path)
     const bases = (await Promise.all(paths.map(chainUnder))).flat()
-    const own = [keyFileIn(home), ...paths]
+    const own = [...keyFilesIn(home), ...paths]
     const launcher = await confineServer(folder, PROGRAM, { own, bases }, await lentFolder(terms.disks))
     const group = await makeGroup(`godwit-copy-${token}`)
     const cgroup = 'folder' in group ? group.folder : ''

@@ -5,14 +5,13 @@
  */
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { rm } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { z } from 'zod'
 import type { DirectAddress } from '../../../../protocols/move/messages.ts'
 import { outputOf } from '../../../../storage/files/workers/subprocess.ts'
 import { textOf } from '../../../base/files.ts'
 import { qemuFailure } from '../../common/failures.ts'
-import { addKey, keyFileIn, type KeyPlace } from '../pairing/copy-address.ts'
+import { addKey, type KeyPlace } from '../pairing/copy-address.ts'
 import type { Qmp } from '../qmp.ts'
 import { type Migration, setCapabilities } from './migration.ts'
 
@@ -69,8 +68,6 @@ export async function listenDirectly(
   const [{ port }] = listenersSchema.parse(await qmp.execute('query-migrate'))['socket-address']
   return { host, port, key }
 }
-
-export const forgetKey = ({ folder }: KeyPlace): Promise<void> => rm(keyFileIn(folder), { force: true })
 
 const channelTo = (address: object): Record<string, unknown> => ({
   channels: [{ 'channel-type': 'main', addr: { transport: 'socket', type: 'inet', ...address } }],
