@@ -35,7 +35,15 @@ export type FileEntry = {
   readonly target: string
 }
 
-export type Reading = { resume(): void; cancel(): void }
+/** A reader stays this long after a command, because its start takes seconds, and a search for a file takes several commands. */
+export const READER_KEPT_MS = 60_000
+
+export type Reading = {
+  resume(): void
+  cancel(): void
+  /** Ends the reader that has stayed after this reading, unless it answers another command. */
+  dismiss?(): void
+}
 
 /**
  * Streams a file or a directory listing to `take`. The failure FILES_PARTIAL follows an answer that was sent to its end,

@@ -85,6 +85,8 @@ export async function openQemu(
       throw new GodwitError({ code: 'USAGE', why, next: 'godwit peer list' })
     })
     const fences = openFences(guests)
+    const files = openPointFiles(stores, () => guests.accelerator)
+    closers.push(() => files.close())
     return {
       guests,
       disks,
@@ -106,7 +108,7 @@ export async function openQemu(
       }),
       pairing: { links: { ...openLinks(guests, fences), fence: fences.fence }, copies },
       console: access,
-      files: openPointFiles(stores, () => guests.accelerator),
+      files: files.read,
       whyNoFiles: whyNoGuestfish,
       health: access,
       abilities: () => ({

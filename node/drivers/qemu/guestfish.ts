@@ -11,7 +11,7 @@ import { turns, within } from '../common/waits.ts'
 const GUESTFISH = { tool: 'guestfish', package: 'guestfish' } as const
 
 /**
- * The timeout for one command. The first start of guestfish builds its appliance VM, which takes minutes on a small
+ * The longest silence of a command. The first start of guestfish builds its appliance VM, which takes minutes on a small
  * host without KVM.
  */
 const COMMAND_MS = 600_000
@@ -52,21 +52,35 @@ export class Guestfish {
     this.#exited = new Promise((resolve) => void child.on('exit', resolve).on('error', () => resolve(null)))
   }
 
-  /** Runs a command and returns its output. */
-  bytes(command: string): Promise<Buffer> {
-    const read = async (): Promise<Buffer> => {
+  get hasEnded(): boolean {
+    const { exitCode, signalCode } = this.#process.child
+    return exitCode !== null || signalCode !== null
+  }
+
+  /** Runs a command and streams its output, as fast as `write` accepts it. */
+  stream(command: string, write: (bytes: Uint8Array) => Promise<void> | void): Promise<void> {
+    return this.#inTurn(async () => {
       this.#process.child.stdin.write(`${checked(command)}\necho ${this.#end}\n`)
-      const parts = [] as Buffer[]
-      const end = `${this.#end}\n`
-      for (let bytes = 0, tail = ''; tail !== end;) {
-        const part = (await this.#next()) ?? (await this.#fail())
-        parts.push(part)
-        tail = (tail + part.subarray(-end.length).toString('latin1')).slice(-end.length)
-        if ((bytes += part.length) > ANSWER_BYTES_MAX) throw failure('its answer is too long')
+      const end = Buffer.from(`${this.#end}\n`)
+      // The last bytes are held back, because they may be the delimiter or its beginning.
+      for (let tail = Buffer.alloc(0); !tail.equals(end);) {
+        const part = (await within('libguestfs', COMMAND_MS, () => this.#next())) ?? (await this.#fail())
+        const unsent = Buffer.concat([tail, part])
+        tail = unsent.subarray(-end.length)
+        if (unsent.length > tail.length) await write(unsent.subarray(0, -end.length))
       }
-      return Buffer.concat(parts).subarray(0, -end.length)
-    }
-    return this.#inTurn(() => within('libguestfs', COMMAND_MS, read))
+    })
+  }
+
+  /** Runs a command and returns its output. */
+  async bytes(command: string): Promise<Buffer> {
+    const parts: Uint8Array[] = []
+    let bytes = 0
+    await this.stream(command, (part) => {
+      parts.push(part)
+      if ((bytes += part.length) > ANSWER_BYTES_MAX) throw failure('its answer is too long')
+    })
+    return Buffer.concat(parts)
   }
 
   async run(...commands: string[]): Promise<void> {
@@ -88,14 +102,6 @@ export class Guestfish {
       const at = line.indexOf(': ')
       return [line.slice(0, at), line.slice(at + 2)]
     })
-  }
-
-  /** Runs a final command and streams its output, as fast as `write` accepts it. No other command may follow. */
-  async last(command: string, write: (bytes: Uint8Array) => Promise<void>): Promise<void> {
-    this.#process.child.stdin.end(`${checked(command)}\n`)
-    const next = (): Promise<Buffer | undefined> => within('libguestfs', COMMAND_MS, () => this.#next())
-    for (let part = await next(); part !== undefined; part = await next()) await write(part)
-    if ((await this.#exited) !== 0) await this.#fail()
   }
 
   /** Kills guestfish. Its appliance VM is then ended by a process that watches guestfish. */

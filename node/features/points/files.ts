@@ -5,13 +5,17 @@
 import { type Done, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
-import type { Reading } from '../../drivers/point-files.ts'
+import { READER_KEPT_MS, type Reading } from '../../drivers/point-files.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
+import { tombstoneOf } from '../../state/site.ts'
 import { passTo, SETTLE_MS, withParams } from '../../toolkit/forwarding.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { checkSidecar, ticketFor } from '../vms/access.ts'
 import { findPoint, otherHolders } from './catalog.ts'
 import type { Context, Handlers } from './context.ts'
+
+/** The longest time for which a reader outlasts its point, whose expiry is not announced. */
+const LOOK_MS = 1_000
 
 export const POINT_FILES = {
   *'vm.files'(context, call) {
@@ -46,6 +50,7 @@ export function ticketForFiles(
   const read = (take: (bytes: Uint8Array) => boolean, end: Done<void>): Reading => {
     let reading: Reading | undefined
     let isCancelled = false
+    const standing = standingOf(context, point)
     function* resolveAndRead(): Routine {
       const { disks } = (yield* context.points.resolver.resolve(point)).point
       if (isCancelled) refuse({ code: 'CANCELLED', what: `the reading of ${path}` })
@@ -53,7 +58,15 @@ export function ticketForFiles(
       const order = { name, disks, spec, action, path, filesystem, sidecar }
       yield* waitFor((done) => (reading = files?.(order, take, done)))
     }
-    context.bugs.runner('vm files').run(resolveAndRead(), end)
+    function* dismissAtDeletion(): Routine {
+      const hasChanged = (): boolean => standingOf(context, point) !== standing
+      if (yield* context.changes.until(READER_KEPT_MS, hasChanged, LOOK_MS)) reading?.dismiss?.()
+    }
+    const runner = context.bugs.runner('vm files')
+    runner.run(resolveAndRead(), (outcome) => {
+      if (reading?.dismiss !== undefined) runner.run(dismissAtDeletion())
+      end(outcome)
+    })
     const cancel = (): void => {
       isCancelled = true
       reading?.cancel()
@@ -61,4 +74,10 @@ export function ticketForFiles(
     return { resume: () => reading?.resume(), cancel }
   }
   return ticketFor(context, { id: vm, name }, by, { kind: 'files', read })
+}
+
+/** Returns a text that changes when the point is deleted, and when its VM is deleted or purged. */
+function standingOf({ agreement: { mesh, site }, points }: Context, { id, vm }: Point): string {
+  const isHeld = points.holdings.of(vm).some(({ point }) => point.id === id)
+  return JSON.stringify([isHeld, tombstoneOf(site.state, vm), mesh.state.homes[vm]?.isPurged])
 }

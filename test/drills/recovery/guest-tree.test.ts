@@ -1,10 +1,10 @@
-/** `vm files` on real file systems, with libguestfs. Each read starts an emulated VM, so one read checks many things. */
+/** `vm files` on real file systems, with libguestfs. Each tree needs an emulated VM, so one read checks many things. */
 import { execFileSync } from 'node:child_process'
 import { linkSync, mkdirSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import ava, { type ExecutionContext } from 'ava'
-import type { FilesOrder, ReadFiles } from '../../../node/drivers/point-files.ts'
+import type { FilesOrder } from '../../../node/drivers/point-files.ts'
 import { Guestfish, quoted } from '../../../node/drivers/qemu/guestfish.ts'
 import { qemuImageReader } from '../../../node/drivers/qemu/image-reader.ts'
 import { openPointFiles } from '../../../node/drivers/qemu/point-files.ts'
@@ -15,6 +15,7 @@ import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { type FileChunkStore, openChunkStore } from '../../../storage/files/chunks/chunk-store.ts'
 import { importImage } from '../../../storage/files/import/ingest.ts'
 import { openManifestStore } from '../../../storage/files/manifests/manifest-store.ts'
+import { until } from '../../e2e/support.ts'
 import { built } from '../../guest/server-image.ts'
 
 const LIMIT_MS = 30 * 60_000
@@ -25,7 +26,8 @@ const folder = mkdtempSync(join(tmpdir(), 'godwit-files-test-'))
 const images = new Map<string, DiskImage>()
 let chunks: FileChunkStore
 let fish: Guestfish
-let files: ReadFiles
+let maker: string | undefined
+let files: ReturnType<typeof openPointFiles>
 
 const test = (title: string, run: (t: ExecutionContext) => Promise<void>): void =>
   ava.serial(title, (t) => (t.timeout(LIMIT_MS), run(t)))
@@ -49,6 +51,7 @@ ava.serial.before(async (t) => {
   await fish.run('run', `debug-upload ${quoted(join(import.meta.dirname, 'guest-tree-disks.sh'))} /fill 384`)
   const log = await fish.lines('debug sh "sh /fill >/log 2>&1 && echo filled || tail /log"\nshutdown')
   t.deepEqual(log, ['filled'])
+  ;[maker] = readers()
   chunks = must(await openChunkStore(join(folder, 'chunks')))
   const stores = { chunks, manifests: must(await openManifestStore(join(folder, 'manifests'))) }
   for (const name of Object.keys(SIZES_MIB)) {
@@ -60,6 +63,7 @@ ava.serial.before(async (t) => {
 })
 ava.after.always(async () => {
   await fish?.close()
+  await files?.close()
   await chunks?.close()
   rmSync(folder, { recursive: true, force: true })
 })
@@ -76,11 +80,11 @@ async function read(names: Disk[], action: FilesOrder['action'], path: string, k
   }
   const order = { name: 'web', disks, spec: specOf({ spec: JSON.stringify(stored) }), action, path }
   const parts: Uint8Array[] = []
-  const outcome = await new Promise<Outcome<void>>((done) =>
-    files(order, (part) => parts.push(part) > 0, done),
-  )
+  const { promise, resolve } = Promise.withResolvers<Outcome<void>>()
+  const reading = files.read(order, (part) => parts.push(part) > 0, resolve)
+  const outcome = await promise
   const failure = outcome.ok ? '' : `${outcome.failure.code} ${describeFailure(outcome.failure)}`
-  return { content: Buffer.concat(parts), failure }
+  return { content: Buffer.concat(parts), failure, reading }
 }
 
 function unpacked(input: Buffer) {
@@ -145,4 +149,33 @@ test('a container has its changes over its image, and its volumes at their paths
   for (const path of ['changed', 'same', 'data/photo', 'new/part/page']) t.is(text(path), 'current', path)
   t.is(text('after/page'), 'of the image')
   t.notRegex(listing, /deleted|before|hidden|overlay|lost\+found/)
+})
+
+/** Returns the process ids of the readers, without the guestfish that has made the disks. */
+const readers = (): string[] =>
+  String(execFileSync('pgrep', ['-P', String(process.pid), '-f', 'guestfish']))
+    .trim()
+    .split('\n')
+    .filter((pid) => pid !== maker)
+
+test('a reader answers further commands, also after a wrong path, until another needs its place or it is dismissed', async (t) => {
+  await read(['linux'], 'ls', '/etc')
+  await read(['windows'], 'ls', '/')
+  const [linux, windows] = readers()
+  t.regex((await read(['linux'], 'get', '/etc/absent')).failure, /^NO_FILE/)
+  const archive = await read(['linux'], 'tar', '/etc')
+  // A channel that closes after its answer cancels the reading.
+  archive.reading.cancel()
+  t.is(unpacked(archive.content).text('version'), 'current')
+  const file = await read(['linux'], 'get', '/etc/version')
+  t.is(String(file.content), 'current\n')
+  t.deepEqual(readers(), [linux, windows])
+
+  await read(['volume'], 'ls', '/')
+  t.deepEqual(
+    readers().map((pid) => [linux, windows].indexOf(pid)),
+    [0, -1],
+  )
+  file.reading.dismiss?.()
+  await until('the reader to end', () => !readers().includes(linux ?? ''))
 })

@@ -4,8 +4,8 @@
  *
  *   chunk store ──NBD, read-only──▶ the VM of libguestfs ──▶ guestfish ──its standard output──▶ `write`
  */
-import { once } from 'node:events'
-import { mkdtempDisposable } from 'node:fs/promises'
+import { addAbortListener, once } from 'node:events'
+import { mkdtemp, rm } from 'node:fs/promises'
 import { createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
@@ -27,33 +27,69 @@ const BATCH = 64
 
 type Write = (bytes: Uint8Array) => Promise<void>
 
-export async function read(
-  { hasKvm, stores }: { readonly stores: Stores; readonly hasKvm: boolean },
-  order: FilesOrder,
-  write: Write,
-  stopping: AbortController,
-): Promise<void> {
-  await using folder = await mkdtempDisposable(join(tmpdir(), 'godwit-files-'))
-  const fish = new Guestfish(stopping.signal)
-  const servers: Server[] = []
-  try {
-    await fish.run('set-backend direct', `set-memsize ${MEMORY_MIB}`, `set-tmpdir ${quoted(folder.path)}`)
+type Host = { readonly stores: Stores; readonly hasKvm: boolean }
+
+/** A VM of libguestfs that has mounted one tree. */
+export class Reader {
+  readonly #stopping = new AbortController()
+  readonly #fish = new Guestfish(this.#stopping.signal)
+  readonly #servers: Server[] = []
+  #folder: string | undefined
+  #tree: OpenTree | undefined
+
+  static async open(host: Host, order: FilesOrder, signal: AbortSignal): Promise<Reader> {
+    const reader = new Reader()
+    try {
+      await reader.#unlessStopped(signal, () => reader.#mount(host, order))
+      return reader
+    } catch (error) {
+      await reader.close()
+      throw error
+    }
+  }
+
+  get isOpen(): boolean {
+    return !this.#stopping.signal.aborted && !this.#fish.hasEnded
+  }
+
+  /** @throws GodwitError FILES_PARTIAL after the last byte of an answer that may lack something. */
+  answer(order: FilesOrder, write: Write, signal: AbortSignal): Promise<void> {
+    return this.#unlessStopped(signal, () => answerOrder(this.#fish, this.#tree as OpenTree, order, write))
+  }
+
+  /** Never rejects, because nobody waits for the end of an idle reader. */
+  async close(): Promise<void> {
+    await this.#fish.close()
+    for (const server of this.#servers) server.close()
+    if (this.#folder !== undefined) await rm(this.#folder, { recursive: true, force: true }).catch(() => {})
+  }
+
+  async #mount({ hasKvm, stores }: Host, order: FilesOrder): Promise<void> {
+    const fish = this.#fish
+    const folder = (this.#folder = await mkdtemp(join(tmpdir(), 'godwit-files-')))
+    await fish.run('set-backend direct', `set-memsize ${MEMORY_MIB}`, `set-tmpdir ${quoted(folder)}`)
     if (!hasKvm) await fish.run('set-backend-setting force_tcg 1')
     for (const [index, { bytes, image }] of order.disks.entries()) {
-      const path = join(folder.path, `disk${index}`)
+      const path = join(folder, `disk${index}`)
       const content = await openContent(stores, image)
-      const server = serve({ ...content, bytes: Math.max(bytes, content.bytes) }, image, stopping)
-      servers.push(server)
+      const server = serve({ ...content, bytes: Math.max(bytes, content.bytes) }, image, this.#stopping)
+      this.#servers.push(server)
       await once(server.listen(path), 'listening')
       await fish.run(`add "" format:raw protocol:nbd ${quoted(`server:unix:${path}`)} readonly:true`)
     }
     await fish.run('run')
-    await answerOrder(fish, order, write)
-  } catch (error) {
-    throw stopping.signal.aborted ? stopping.signal.reason : error
-  } finally {
-    await fish.close()
-    for (const server of servers) server.close()
+    this.#tree = await openTree(fish, order)
+  }
+
+  /** Runs the work of one command, whose `signal` ends this reader. Fails with the reason of such an end. */
+  async #unlessStopped(signal: AbortSignal, work: () => Promise<void>): Promise<void> {
+    const stopping = this.#stopping
+    using _listener = addAbortListener(signal, () => stopping.abort(signal.reason))
+    try {
+      await work()
+    } catch (error) {
+      throw stopping.signal.aborted ? stopping.signal.reason : error
+    }
   }
 }
 
@@ -70,10 +106,8 @@ type Request = OpenTree & {
   readonly write: Write
 }
 
-/** @throws GodwitError FILES_PARTIAL after the last byte of an answer that may lack something. */
-async function answerOrder(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {
+async function answerOrder(fish: Guestfish, open: OpenTree, order: FilesOrder, write: Write): Promise<void> {
   const { action, name, path } = order
-  const open = await openTree(fish, order)
   const found = await open.tree.find(bytesOf(path))
   const request = { ...open, fish, order, found, write }
   const below = open.tree
@@ -123,14 +157,14 @@ async function get({ fish, found, order, write }: Request): Promise<void> {
     throw new GodwitError({ code: 'USAGE', why, cause: { code: 'is-folder' } })
   }
   if (found.type !== 'file') throw refused(`${order.path} is neither a regular file nor a folder`)
-  await fish.last(`download ${word(found.path)} -`, write)
+  await fish.stream(`download ${word(found.path)} -`, write)
 }
 
 async function tar({ appliance, fish, found, order, tree, write }: Request): Promise<void> {
   if (found.type !== 'directory') throw refused(`${order.path} is not a folder; get reads a file`)
   const hidden = tree.regionsBelow(found.path).filter(isHidden)
   const leftOut = hidden.map(({ at }) => posix.relative(found.path, at))
-  await fish.last(await appliance.archiveCommand(found.path, leftOut), write)
+  await fish.stream(await appliance.archiveCommand(found.path, leftOut), write)
 }
 
 async function list({ appliance, fish, found, order, write }: Request): Promise<void> {
