@@ -27,10 +27,18 @@ export function lend(bytes: number): Uint8Array {
   return new Uint8Array(buffer, 0, bytes)
 }
 
+/** Lends a frame that has a buffer of its own, which is then freed as soon as it is given back. */
+export function lendOwn(frame: Uint8Array): Uint8Array {
+  lent.add(frame.buffer)
+  return frame
+}
+
 /** Returns a lent frame, or any view into it, to the pool. Ignores buffers that were not lent or are already back. */
-export function giveBack({ buffer }: Uint8Array): void {
-  if (!lent.delete(buffer) || spare.length >= SPARE_MAX) return
-  spare.push(buffer as ArrayBuffer)
+export function giveBack(frame: Uint8Array): void {
+  const buffer = frame.buffer as ArrayBuffer
+  if (!lent.delete(buffer)) return
+  if (buffer.byteLength !== BUFFER_BYTES) free(frame)
+  else if (spare.length < SPARE_MAX) spare.push(buffer)
 }
 
 /**

@@ -64,7 +64,10 @@ export async function unpack(
   chunkBytes: number,
 ): Promise<Uint8Array | undefined> {
   if (!fits(frame, chunkBytes)) return undefined
-  const content = await decompressInPool(frame, bounded(chunkBytes)).catch(() => undefined)
+  const blocks = rawBlocks(frame, chunkBytes)
+  const content = blocks
+    ? Buffer.concat(blocks)
+    : await decompressInPool(frame, bounded(chunkBytes)).catch(() => undefined)
   return content?.length === chunkBytes && (await chunkIdInPool(content)) === id ? content : undefined
 }
 

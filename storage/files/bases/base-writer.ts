@@ -18,6 +18,7 @@
 import { open, rename, statfs, type FileHandle } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { free } from '../../../protocols/buffers.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { DISK_RESERVE_SHARE } from '../../../protocols/limits.ts'
 import { unpack, unpackSync } from '../../images/chunk-content.ts'
@@ -217,7 +218,10 @@ export class BaseWriter {
     const writing = this.#writeChunk(place)
     this.#writing.set(index, writing)
     try {
-      return await writing
+      const content = await writing
+      // All who wait for the chunk copy what they need of it in this turn of the event loop.
+      setImmediate(free, content)
+      return content
     } finally {
       this.#writing.delete(index)
     }
@@ -230,7 +234,10 @@ export class BaseWriter {
     if (segment === IN_FILE) {
       // A disk merge may have added the raw file that holds this chunk since the folders of such files were last read.
       if (!this.#held.has(offset)) for (const folder of this.#order.held) await this.#held.attach(folder)
-      return rawFrame((await this.#held.read(offset, frameBytes * POSITION_BYTES, chunkBytes)).content)
+      const { content } = await this.#held.read(offset, frameBytes * POSITION_BYTES, chunkBytes)
+      const frame = rawFrame(content)
+      free(content)
+      return frame
     }
     const record = Buffer.allocUnsafeSlow(HEADER_BYTES + frameBytes)
     const file = await this.#segments.get(segment)
@@ -249,6 +256,7 @@ export class BaseWriter {
     const content =
       first &&
       (chain.length === 0 ? await unpackFrame(id, first, chunkBytes) : rebuilt(id, frames as Uint8Array[]))
+    for (const frame of frames) if (frame !== undefined) free(frame)
     if (content === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
     try {
       await writeAt(this.#file, content, index * this.#order.chunkBytes)

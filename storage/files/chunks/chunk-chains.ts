@@ -9,7 +9,7 @@
  * yet, garbage collection gives a patch only a base from its own chain, and a merge gives a patch only a reference as
  * its base.
  */
-import { free, giveBack } from '../../../protocols/buffers.ts'
+import { free, giveBack, lendOwn } from '../../../protocols/buffers.ts'
 import { noteBulk } from '../../../protocols/engine-flags.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { ChunksInUse } from '../../images/chunks-in-use.ts'
@@ -128,7 +128,7 @@ export class ChunkChains {
     if (chain === undefined) return 'missing'
     const { frames } = chain
     const [frame] = frames ? await inWorker('rebuild', { id, chain: frames, form }, buffersOf(frames)) : []
-    return frame
+    return frame && lendOwn(frame)
   }
 
   /** Returns the verified content of a chunk, or `undefined` if the chunk is missing or damaged. */

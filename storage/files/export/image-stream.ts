@@ -1,4 +1,6 @@
 /** Writes an image from its first byte to its last: as a raw disk, or as a qcow2 file. */
+import { free } from '../../../protocols/buffers.ts'
+import { noteBulk } from '../../../protocols/engine-flags.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { ChunkStore } from '../../images/chunk-store.ts'
@@ -32,8 +34,9 @@ export async function exportImage(
       return await materialise(manifest, chunks, path, options, writeForOwner)
     const missing = options.standIn ? 0 : await countMissing(manifest, chunks)
     if (missing > 0) throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing })
-    const parts =
-      format === 'raw' ? rawParts(manifest, chunks, options) : qcow2Parts(manifest, chunks, options)
+    // A file has taken a chunk when the next one is asked for. A pipe may still have it in its queue.
+    const read = contents(manifest, chunks, options, pipe === undefined ? free : leaveAsGarbage)
+    const parts = (format === 'raw' ? rawParts : qcow2Parts)(manifest, read, options)
     if (pipe !== undefined) await pipe.send(parts)
     else
       await writeForOwner(path, async (file) => {
@@ -47,9 +50,11 @@ export async function exportImage(
   }
 }
 
-async function* rawParts(manifest: Manifest, chunks: ChunkStore, options: ExportOptions): Parts {
+const leaveAsGarbage = ({ length }: Uint8Array): void => noteBulk(length, { leavesGarbage: true })
+
+async function* rawParts(manifest: Manifest, read: AsyncIterable<Content>, options: ExportOptions): Parts {
   let at = 0
-  for await (const { index, content } of contents(manifest, chunks, options)) {
+  for await (const { index, content } of read) {
     yield* zeroPieces(index * manifest.chunkBytes - at)
     yield content
     at = index * manifest.chunkBytes + content.length
@@ -60,11 +65,11 @@ async function* rawParts(manifest: Manifest, chunks: ChunkStore, options: Export
 }
 
 /** Yields the image as a qcow2 file. Progress counts only data, because the holes of a disk take no time in this format. */
-async function* qcow2Parts(manifest: Manifest, chunks: ChunkStore, options: ExportOptions): Parts {
+async function* qcow2Parts(manifest: Manifest, read: AsyncIterable<Content>, options: ExportOptions): Parts {
   const totalBytes = dataBytesOf(manifest)
   let doneBytes = 0
   yield* qcow2Tables(manifest)
-  for await (const { content } of contents(manifest, chunks, options)) {
+  for await (const { content } of read) {
     yield content
     yield* zeroPieces(manifest.chunkBytes - content.length)
     doneBytes += content.length
@@ -74,11 +79,12 @@ async function* qcow2Parts(manifest: Manifest, chunks: ChunkStore, options: Expo
 
 type Content = { readonly index: number; readonly content: Uint8Array }
 
-/** Yields the chunks that are not all zeros, in order. */
+/** Yields the chunks that are not all zeros, in order. Each is passed to `release` when the next one is asked for. */
 async function* contents(
   manifest: Manifest,
   chunks: ChunkStore,
   { signal, standIn }: ExportOptions,
+  release: (content: Uint8Array) => void,
 ): AsyncGenerator<Content> {
   const count = chunkCount(manifest)
   const reading: Promise<Content>[] = []
@@ -101,5 +107,6 @@ async function* contents(
     const content = await first
     start()
     yield content
+    release(content.content)
   }
 }
