@@ -167,6 +167,8 @@ export type Upkeep = {
    * change are brought there.
    */
   changePools(vms: readonly VmId[], done: Done<void>): void
+  /** Ends when only a VM's overlays are left to move into the pool of its spec, and at once if it is in that pool. */
+  copyAhead(vm: VmId, done: Done<void>): void
 }
 
 /** Works on the deltas of recovery points in the chunk store (storage/images/disk-delta.ts). Its results are synced. */

@@ -20,7 +20,7 @@ import { hasTwin, withMachine } from '../../toolkit/machine-claims.ts'
 import { poolIn } from '../../vm/pools.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
-import { checkPoolRoom } from './pool-room.ts'
+import { checkPoolRoom, COPY_MS, copyAhead } from './pool-room.ts'
 import { showVm, wantedNow } from './list.ts'
 import { recordWanted, waitUntilReleased } from './without-majority.ts'
 import type { Context, Handlers } from './context.ts'
@@ -60,6 +60,8 @@ export const VM_POWER = {
 
   /** Restarts a guest, or starts the VM if it is off. */
   *'vm.restart'(context, call) {
+    if (!call.params.kill) yield* copyAhead(context, yield* atHost(context, call, COPY_MS + SETTLE_MS))
+    // The VM is looked up again, because it may have changed or moved during the copy.
     const vm = yield* atHost(context, call)
     yield* checkBar(context, vm)
     yield* waitUntilReleased(context, vm)

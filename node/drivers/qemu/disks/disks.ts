@@ -204,6 +204,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       merge: withDone((vms: readonly VmId[], leaving: readonly VmId[]) => background.mergeNext(vms, leaving)),
       holdBases: withDone(() => background.holdBases()),
       changePools: withDone((vms: readonly VmId[]) => background.changePools(vms)),
+      copyAhead: withDone((vm: VmId) => background.copyAhead(vm)),
     },
     deltas: deltasIn(folders),
     outgrown: (vm) => disksOf(vm)?.flatMap(outgrownBy) ?? [],

@@ -269,6 +269,10 @@ export class HeldHost {
     return toPromise((done) => this.#upkeep.changePools(vms, done))
   }
 
+  copyAhead(vm: string): Promise<void> {
+    return toPromise((done) => this.#upkeep.copyAhead(vm, done))
+  }
+
   /** From the store, chunk by chunk, as a peer would get it, unless `read` is given. */
   async contentOf(image: string, read?: (id: string) => Promise<Uint8Array | undefined>): Promise<Buffer> {
     const manifest = await toPromise<Manifest>((done) => this.manifests.get(image, done))

@@ -1,5 +1,16 @@
 /** Pools on folders of the test, which go away by a rename. File systems that fill, hang and are unmounted: test/drills/disks/pools.test.ts. */
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, symlinkSync } from 'node:fs'
+import {
+  existsSync,
+  globSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { openPools, type Pool } from '../../../../node/drivers/common/pools.ts'
@@ -194,3 +205,38 @@ test.serial(
     t.true((await host.contentOf(point)).equals(applied(Buffer.alloc(34 * MIB), written)))
   },
 )
+
+for (const first of ['merge', 'copy'])
+  test.serial(
+    `a change of pool leaves only the overlay to copy, also beside a merge; the ${first} begins first`,
+    async (t) => {
+      const { dataDir, open } = await setUp(t)
+      // The pool is on another file system, so that no hard link can stand in for a copy.
+      const other = mkdtempSync('/dev/shm/godwit-pool-')
+      const { host } = await open({ paths: { bulk: other } })
+      t.teardown(() => rmSync(other, { recursive: true }))
+      const content = noise(70 * MIB, 1)
+      const writes = [{ at: 0, bytes: 40 * MIB, seed: 3 }, ...WRITES]
+      await host.start(VM, await host.import(content))
+      await host.holdBases()
+      await host.write(VM, writes.slice(0, 1))
+      const frozen = (): boolean => globSync(`${other}/*/disks/vms/${VM}/disk0.1.qcow2`).length > 0
+      const merging = first === 'merge' ? host.merge(VM) : undefined
+      if (merging !== undefined) await realUntil(frozen, 30_000)
+
+      host.wishes.clear()
+      // A capture freezes a large overlay, although the VM waits for its new pool.
+      await Promise.all([host.copyAhead(VM), merging ?? host.point(VM)])
+      await host.copyAhead(VM)
+      await host.write(VM, WRITES)
+      const [base = '', ...others] = globSync(join(dataDir, 'disks/bases/*.raw'))
+      t.deepEqual(others, [])
+      t.true(readFileSync(base).equals(applied(content, writes.slice(0, 1))))
+      const { ino } = statSync(base)
+
+      await host.kill(VM)
+      await host.changePools(VM)
+      t.is(statSync(join(dataDir, 'disks/vms', VM, 'disk0.1.raw')).ino, ino)
+      t.true((await host.diskOf(VM, host.disks.madeFrom(VM)?.[0] ?? '')).equals(applied(content, writes)))
+    },
+  )

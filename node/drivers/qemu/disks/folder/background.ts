@@ -4,11 +4,11 @@
  */
 import { join } from 'node:path'
 import { failureOf } from '../../../../../protocols/errors.ts'
-import type { VmId } from '../../../../../protocols/ids.ts'
+import type { ImageId, VmId } from '../../../../../protocols/ids.ts'
 import type { Orphan } from '../../../../../storage/files/in-place/held-files.ts'
 import { exists } from '../../../../../storage/files/system/durable.ts'
 import { ALWAYS_THERE } from '../../../../../storage/files/system/mount.ts'
-import { within } from '../../../common/waits.ts'
+import { turnsByKey, within } from '../../../common/waits.ts'
 import { baseName, baseOf } from '../files/layers.ts'
 import type { DiskFolders } from './folders.ts'
 import type { Inventory } from './inventory.ts'
@@ -17,12 +17,25 @@ import { basesIn, checkPoolChange } from './pool-change.ts'
 
 /** The timeout for the free space check that decides whether an overlay must be merged into its base file urgently. */
 const ROOM_ANSWER_MS = 250
+/** The most copies of a VM's bases before a restart. Only a host that is short of room merges again meanwhile. */
+const COPIES_MAX = 3
+
+type PoolChange = {
+  readonly vm: VmId
+  readonly from: Inventory
+  readonly to: Inventory
+  /** The images of the VM's bases. */
+  readonly images: readonly ImageId[]
+  /** Changes with the destination, and with each merge. */
+  readonly key: string
+}
 
 export class Background {
   readonly #folders: DiskFolders
   readonly #settle: (vm: VmId) => Promise<void>
   /** The bases that have been prepared in a VM's destination pool while its guest still runs. */
   readonly #ready = new Map<VmId, { readonly key: string; readonly bases: AsyncDisposable }>()
+  readonly #preparing = turnsByKey<VmId>()
 
   /** The available disk folders and the orphaned base files at the last check, joined into one string to detect changes. */
   #seen = ''
@@ -103,31 +116,60 @@ export class Background {
   }
 
   async changePools(vms: readonly VmId[]): Promise<void> {
-    const folders = this.#folders
-    const changes = vms.flatMap((vm) => {
-      const from = folders.present().find((here) => here.vms.has(vm))
-      const to = folders.present().find((here) => here === folders.wished(vm))
-      return from && to && from !== to
-        ? { vm, from, to, key: `${to.folder} ${basesIn(from, vm).join()}` }
-        : []
-    })
-    for (const [vm, { bases, key }] of this.#ready) {
-      if (changes.some((each) => each.vm === vm && each.key === key)) continue
-      this.#ready.delete(vm)
-      // The release of the prepared base files is not awaited, because their storage pool may hang.
-      void Promise.resolve(bases[Symbol.asyncDispose]()).catch(() => {})
-    }
-    await oneByOne(changes, async ({ from, key, to, vm }) => {
-      await (to.pool ?? ALWAYS_THERE).guard(async () => {
-        await checkPoolChange(from, to, vm, vm)
-        if (!this.#ready.has(vm)) this.#ready.set(vm, { key, bases: await to.expect(basesIn(from, vm)) })
-        await to.completeBases(vm, basesIn(from, vm))
-      })
+    const changes = vms.flatMap((vm) => this.#changeOf(vm) ?? [])
+    for (const [vm, { key }] of this.#ready)
+      if (!changes.some((each) => each.vm === vm && each.key === key)) this.#release(vm)
+    await oneByOne(changes, async ({ from, vm }) => {
+      await this.#prepare(vm)
       if ((await from.runningGuest?.(vm)) !== undefined) return
       await this.#settle(vm).catch((error: unknown) => {
         if (failureOf(error).code !== 'ILLEGAL_STATE') throw error
       })
     })
+  }
+
+  /** Brings the bases of a VM into the pool of its spec. A merge changes a base, so the copy is repeated after one. */
+  async copyAhead(vm: VmId): Promise<void> {
+    for (let left = COPIES_MAX; left > 0; left--) {
+      const from = this.#changeOf(vm)?.from
+      if (from === undefined) return
+      await (from.pool ?? ALWAYS_THERE).guard(() => from.upkeep.finishMerges(from.setOf('vms', vm)))
+      const key = this.#changeOf(vm)?.key
+      const prepared = this.#prepare(vm)
+      await prepared.catch(() => {})
+      if (this.#changeOf(vm)?.key === key) return prepared
+    }
+  }
+
+  #changeOf(vm: VmId): PoolChange | undefined {
+    const folders = this.#folders
+    const from = folders.present().find((here) => here.vms.has(vm))
+    const to = folders.present().find((here) => here === folders.wished(vm))
+    if (from === undefined || to === undefined || from === to) return undefined
+    const images = basesIn(from, vm)
+    return { vm, from, to, images, key: `${to.folder} ${images.join()}` }
+  }
+
+  /** Writes the bases that a VM has now into its destination pool, and keeps them there. */
+  #prepare(vm: VmId): Promise<void> {
+    const change = this.#changeOf(vm)
+    if (change === undefined) return Promise.resolve()
+    const { from, images, key, to } = change
+    const write = async (): Promise<void> => {
+      await checkPoolChange(from, to, vm, vm)
+      if (this.#ready.get(vm)?.key !== key) {
+        this.#release(vm)
+        this.#ready.set(vm, { key, bases: await to.expect(images) })
+      }
+      await to.completeBases(vm, images)
+    }
+    return this.#preparing(vm, () => (to.pool ?? ALWAYS_THERE).guard(write))
+  }
+
+  #release(vm: VmId): void {
+    // The release of the prepared base files is not awaited, because their storage pool may hang.
+    void Promise.resolve(this.#ready.get(vm)?.bases[Symbol.asyncDispose]()).catch(() => {})
+    this.#ready.delete(vm)
   }
 
   #inEach<T>(work: (here: Inventory) => Promise<T>): Promise<T[]> {

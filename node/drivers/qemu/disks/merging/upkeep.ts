@@ -224,6 +224,17 @@ export class DiskUpkeep {
     return false
   }
 
+  /** Completes the merges of these disks that have begun, at full speed. */
+  async finishMerges(set: DiskSet): Promise<void> {
+    for (const [slot, { layers }] of [...set.disks()].entries()) {
+      if ((layers?.state ?? 'merged') === 'merged') continue
+      await this.#run(set, slot, async (merge) => {
+        if (merge.state === 'frozen') await merge.seal()
+        await merge.complete()
+      })
+    }
+  }
+
   /** Returns whether a capture is waiting for the running merge of these disks. */
   #isAwaited({ name }: DiskSet): boolean {
     return [...this.#runs].filter((run) => run.name === name).length > 1
