@@ -142,13 +142,7 @@ export class Terminals {
     const lost = failed({ code: 'DAEMON_UNREACHABLE', socket: terms.name })
     if (node === undefined || !host.isServing) return lost
     return ok({
-      hello: {
-        version: VERSION,
-        protocol: CONTROL_MAJOR,
-        peer: terms.name,
-        checksNames: true,
-        announcesChanges: true,
-      },
+      hello: { version: VERSION, protocol: CONTROL_MAJOR, peer: terms.name, checksNames: true },
       isClosed: () => host.node !== node,
       close: () => {},
       ask: (method, params, afterMs) =>

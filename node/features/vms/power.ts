@@ -10,7 +10,7 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import { attempt, type Routine, sleep, waitFor } from '../../base/routine.ts'
 import type { Call } from '../../rpc/call.ts'
 import type { VmView } from '../../rpc/views.ts'
 import type { SiteVm } from '../../state/site.ts'
@@ -29,8 +29,7 @@ import { tryToCatchUp } from '../../toolkit/logs.ts'
 
 type Wanted = SiteVm['wanted']
 
-/** The longest pause of a wait, which also watches the age of reports. */
-const LOOK_MS = 200
+const POLL_MS = 200
 /**
  * The time to wait for a host that is not connected to this peer, and whose reports may still arrive through other
  * peers.
@@ -221,7 +220,7 @@ function* untilReached(context: Context, vm: SiteVm, goal: Goal): Routine<VmView
       refuse({ code: 'DEFERRED', vm: `${view.site}/${vm.name}`, host, wanted })
     }
     if (ports.clock.nowMs() >= endMs) refuse(timeoutOf(vm, wanted))
-    yield* context.changes.next(LOOK_MS)
+    yield* sleep(POLL_MS)
   }
 }
 
