@@ -35,6 +35,9 @@ export class Rig {
 
   static async run(part: Part, disks: Disks, size: Size, print: (line: string) => void): Promise<Row[]> {
     const rig = new Rig(size, await disks.of(size), print)
+    const cwd = process.cwd()
+    // `site restore` leaves a file where it is typed.
+    process.chdir(rig.mesh.folder)
     try {
       await part(rig)
       return rig.rows
@@ -42,6 +45,7 @@ export class Rig {
       print(`logs: ${keepLogs(rig.mesh)}`)
       throw error
     } finally {
+      process.chdir(cwd)
       await rig.mesh.close()
     }
   }
