@@ -251,8 +251,8 @@ test('a guest starts before its base is written, and survives the process that w
     const [disk] = await prepareOn(disks, vm, image)
     const writers = writersIn(bases)
     for (const each of writers) process.kill(each, 'SIGKILL')
-    // A rename that has begun is finished in spite of the signal.
-    await realUntil(() => writers.every((pid) => openFilesOf(pid).length === 0), 10_000)
+    // A rename that has begun is finished in spite of the signal, by a thread that may outlive the process's first one.
+    await realUntil(() => writers.every((pid) => !existsSync(`/proc/${pid}`)), 10_000)
     const { socket = '', base = '' } = disk?.served ?? {}
     return { disks, disk, bases, socket, base, writers, isLate: existsSync(base) }
   }
