@@ -200,8 +200,8 @@ export type Source = Costs &
      * makes offers only in that generation.
      */
     promisedIn?: number | undefined
-    /** Whether the move was given up before its intent was known to be committed, and so before any offer. */
-    isUnbegun?: boolean
+    /** Whether the move was given up before any offer, while the log did not record it. */
+    isUnoffered?: boolean
   }
 
 export type SourceEvent =
@@ -234,8 +234,8 @@ export type SourceEvent =
    * the move is cancelled.
    */
   | { readonly kind: 'outcome'; readonly outcome: 'taken' | 'cancelled'; readonly why: string }
-  /** In the owning group's log, a later move of the VM has replaced this move. */
-  | { readonly kind: 'superseded' }
+  /** The owning group's log has lost this move to a later move of the VM, or to a forced deletion. */
+  | { readonly kind: 'superseded'; readonly why: string }
   | { readonly kind: 'cancel'; readonly why: string }
   /** Cancels the move because of a failure that another attempt would meet again. */
   | { readonly kind: 'abort'; readonly failure: Failure }
@@ -445,13 +445,13 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
     case 'outcome':
       return settle(source, event.outcome, event.why)
 
-    case 'superseded':
+    case 'superseded': {
       // The log's answer to cancelling the move tells whether the destination took over the VM. If it did, the VM has
       // moved on since, and no `running` message will come.
       if (source.phase === 'taken') source.phase = 'done'
-      return source.phase === 'offering'
-        ? giveUp(source, { code: 'MOVE_CANCELLED', vm: source.name, why: 'the log has a later move' })
-        : []
+      const failure = { code: 'MOVE_CANCELLED', vm: source.name, why: event.why } as const
+      return giveUp(source, failure, source.phase !== 'offering')
+    }
 
     case 'abort':
       return giveUp(source, event.failure)
@@ -768,11 +768,15 @@ function seedAgain(source: Source, images: DiskState): SourceEffect[] {
  * Ends the move at once if nothing is committed. When a log may already record the move, only a committed cancel entry
  * ends it. If the entry by which the destination takes the VM was committed earlier, that entry wins.
  */
-function giveUp(source: Source, failure: Failure): SourceEffect[] {
+function giveUp(
+  source: Source,
+  failure: Failure,
+  isUnoffered = source.phase === 'intending',
+): SourceEffect[] {
   if (!canCancel(source)) return []
   source.failure = failure
   if (source.phase === 'reserving') return settle(source, 'cancelled', 'nothing was agreed on yet')
-  source.isUnbegun = source.phase === 'intending'
+  source.isUnoffered = isUnoffered
   return [...recall(source), ...enter(source, 'cancelling')]
 }
 
@@ -788,7 +792,7 @@ const canCancel = ({ phase }: Source): boolean =>
 function settle(source: Source, outcome: 'taken' | 'cancelled', why: string): SourceEffect[] {
   if (hasEnded(source) || source.phase === 'taken') return []
   // The log answers `taken` whenever the VM has a newer home. For a VM that was never offered, another move has done that.
-  if (outcome === 'cancelled' || source.isUnbegun === true) {
+  if (outcome === 'cancelled' || source.isUnoffered === true) {
     source.why = why
     source.phase = 'cancelled'
     endPause(source.downtime, source.nowMs)

@@ -14,6 +14,7 @@ import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
 import { catchUp } from '../../toolkit/logs.ts'
 import { findVm, uniqueNameOf } from '../../toolkit/lookup.ts'
 import type { Context } from './context.ts'
+import { DELETED_MEANWHILE, isDeleted } from './host/outcome.ts'
 import { beginAgain, type MoveOrder } from './move.ts'
 import { showRecordedMove } from './recorded-moves.ts'
 
@@ -69,6 +70,8 @@ function resolveMove(
   const isLate = waitedMs >= AWAY_MS
   const isMarked = Object.values(agreement.site.state.vms).some(({ move }) => move?.m === id)
   if (!isLate && (!isCurrent || isMarked)) return
+  if (order !== undefined && isDeleted(agreement.site.state, order.vm))
+    return jobs.end(id, { code: 'MOVE_CANCELLED', vm, why: DELETED_MEANWHILE })
   const found = order && findVm(context, order.vm)
   // Later moves have replaced this move in the logs. It must have succeeded, because no other move can have taken the
   // VM from a host that was down.

@@ -17,7 +17,7 @@ import { Checking } from './checking.ts'
 import { opensAtMs, printWindow } from './cutover-window.ts'
 import { MoveFigures } from './move-figures.ts'
 import { expectedDowntime } from './move-times.ts'
-import { type Dependencies, nameOf } from './outcome.ts'
+import { DELETED_MEANWHILE, isDeleted, type Dependencies, nameOf } from './outcome.ts'
 import { atSource } from './remedies.ts'
 
 /**
@@ -178,7 +178,7 @@ export class MoveJob {
 
   /** Returns the move's failure with the names of the hosts added, which the state machine does not know. */
   #failure(): Failure | undefined {
-    const { failure, hasLostMemory, mayRepeat, name: vm, phase, why } = this.#source
+    const { failure, hasLostMemory, isConfirmed, mayRepeat, name: vm, phase, why } = this.#source
     const host = nameOf(this.#deps, this.#to.host)
     const recoveredAt = phase === 'done' ? this.#recoveredAt() : undefined
     if (recoveredAt !== undefined)
@@ -188,6 +188,9 @@ export class MoveJob {
         why: `it was recovered on ${recoveredAt} instead, from a replica that lacks its last writes`,
         next: `godwit vm points ${this.#source.vm}`,
       }
+    // A log that has lost the VM to a forced deletion cannot tell whether the destination had taken it.
+    if (phase === 'done' && !isConfirmed && isDeleted(this.#deps.agreement.site.state, this.#source.vm))
+      return { code: 'MOVE_CANCELLED', vm, why: DELETED_MEANWHILE }
     if (failure?.code === 'MOVED_NOT_RUNNING')
       return { ...failure, host, back: nameOf(this.#deps, this.#deps.self) }
     if (phase === 'done') return hasLostMemory ? { code: 'MOVED_WITHOUT_MEMORY', vm, host } : undefined

@@ -39,7 +39,7 @@ import { type Changes, departureFrom } from './former-home.ts'
 import { type Destination, MoveJob } from './move-job.ts'
 import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec, whyNeverLive } from './running-spec.ts'
-import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
+import { DELETED_MEANWHILE, isDeleted, outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { SingleFlight } from '../../../base/single-flight.ts'
 import { withDiskSize } from '../../../state/access/quotas.ts'
 import { followEngine, hasDirectStream } from './live-checks.ts'
@@ -307,8 +307,11 @@ export class Outbound {
         return this.feed({ kind: 'cancel', why })
       }
     }
-    // Later moves have replaced this move's record in the log while this host was cut off.
-    if (!has[scope] && this.#seenIn[scope] === generation[scope]) this.feed({ kind: 'superseded' })
+    // A forced deletion has removed this move's record from the log, or later moves have replaced the record while this
+    // host was cut off.
+    if (has[scope] || this.#seenIn[scope] !== generation[scope]) return
+    const why = isDeleted(site.state, vm) ? DELETED_MEANWHILE : 'the log has a later move'
+    this.feed({ kind: 'superseded', why })
   }
 
   #perform(effect: SourceEffect): void {

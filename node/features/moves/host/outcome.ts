@@ -13,7 +13,7 @@ import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { Pull } from '../../images/store/downloads.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
-import { deletedUnder } from '../../../state/site.ts'
+import { deletedUnder, type SiteState } from '../../../state/site.ts'
 import type { SiteCommand } from '../../../state/site-machine.ts'
 import type { UserDataFiles } from '../../../vm/user-data/user-data-files.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
@@ -122,6 +122,12 @@ export function raiseCommand({ agreement, site }: Dependencies, vm: VmId): SiteC
   if (home?.unsafe !== true || home.site !== site || record === undefined) return undefined
   return compareHomes(home.epoch, record.epoch) > 0 ? { kind: 'vm-raise', vm, epoch: home.epoch } : undefined
 }
+
+/** The reason for which a move ends when its VM is deleted by force. */
+export const DELETED_MEANWHILE = 'the VM was deleted'
+
+export const isDeleted = (site: SiteState, vm: VmId): boolean =>
+  site.vms[vm] === undefined && deletedUnder(site, vm) !== undefined
 
 /** Returns a host's name as `site/name`, for messages to operators. */
 export const nameOf = ({ agreement }: Dependencies, peer: PeerId): string =>

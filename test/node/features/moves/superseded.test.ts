@@ -1,5 +1,6 @@
 /** The logs keep only the newest move of a VM. A host that was cut off while the VM moved on must end its part of an older one. */
 import test from 'ava'
+import { message, PROTOCOL } from '../../../../protocols/move/messages.ts'
 import { Mesh } from '../../mesh.ts'
 
 const SITES = ['aa', 'bb', 'cc', 'dd'].map((name) => ({ name, peers: 1 }))
@@ -67,3 +68,40 @@ test("a peer that is killed while a grant ends deletes the machine's folder afte
   host.start()
   mesh.until('the folder is gone', () => !folders.has(id), 60_000)
 })
+
+for (const [phase, lost] of [
+  ['seeding', 'seed'],
+  ['offering', 'offer'],
+] as const)
+  for (const fault of ['is cut off', 'loses power'])
+    test(`a source that ${fault} while ${phase} cancels the move of a VM that is deleted by force`, (t) => {
+      const mesh = new Mesh([3])
+      const id = mesh.running('web', 'aa-3')
+      const { transport } = mesh.context('aa-3').ports
+      const send = transport.send.bind(transport)
+      transport.send = (to, protocol, frame) => {
+        if (protocol !== PROTOCOL || message.decode(frame).kind !== lost) send(to, protocol, frame)
+      }
+      const { job } = mesh.value<{ job: string }>('aa-3', 'vm.move', {
+        name: 'web',
+        to: 'aa-2',
+        mode: 'cold',
+      })
+      mesh.phaseIs('aa-3', job, phase)
+      const [source, ...others] = ['aa-3', 'aa-1', 'aa-2'].map(
+        (name) => mesh.context(name).config.identity.peer,
+      )
+      if (fault === 'loses power') mesh.host('aa-3').cutPower()
+      else for (const other of others) mesh.cluster.network.cut(source, other)
+      mesh.run(60_000)
+      mesh.value('aa-1', 'vm.delete', { name: 'web', force: true })
+      if (fault === 'loses power') mesh.host('aa-3').start()
+      else mesh.cluster.network.heal()
+      mesh.run(5_000)
+      mesh.until('the job has ended', () => mesh.job('aa-3', job)?.state !== 'running', 60_000)
+      t.like(mesh.job('aa-3', job), {
+        state: 'cancelled',
+        error: 'the move of web was cancelled: the VM was deleted',
+      })
+      t.deepEqual(mesh.whereRuns(id), [])
+    })
