@@ -11,8 +11,8 @@ import { turns, within } from '../common/waits.ts'
 const GUESTFISH = { tool: 'guestfish', package: 'guestfish' } as const
 
 /**
- * The longest silence of a command. The first start of guestfish builds its appliance VM, which takes minutes on a small
- * host without KVM.
+ * The timeout of a command, and the longest silence of one whose output is streamed. The first start of guestfish builds
+ * its appliance VM, which takes minutes on a small host without KVM.
  */
 const COMMAND_MS = 600_000
 /** The largest output of one command, which is enough to list a directory with a million files. */
@@ -76,10 +76,11 @@ export class Guestfish {
   async bytes(command: string): Promise<Buffer> {
     const parts: Uint8Array[] = []
     let bytes = 0
-    await this.stream(command, (part) => {
+    const keep = (part: Uint8Array): void => {
       parts.push(part)
       if ((bytes += part.length) > ANSWER_BYTES_MAX) throw failure('its answer is too long')
-    })
+    }
+    await within('libguestfs', COMMAND_MS, () => this.stream(command, keep))
     return Buffer.concat(parts)
   }
 

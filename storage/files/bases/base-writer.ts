@@ -25,7 +25,6 @@ import { unpack, unpackSync } from '../../images/chunk-content.ts'
 import { chunkCount, chunkLength } from '../../images/manifest.ts'
 import type { DiskSize } from '../../images/merkle.ts'
 import { rebuilt } from '../../images/patch.ts'
-import { rawFrame } from '../../images/raw-frame.ts'
 import { syncFolder } from '../system/durable.ts'
 import { readFully } from '../system/bad-sectors.ts'
 import { type FrameKeys, frameKeys } from '../chunks/frame-keys.ts'
@@ -234,10 +233,7 @@ export class BaseWriter {
     if (segment === IN_FILE) {
       // A disk merge may have added the raw file that holds this chunk since the folders of such files were last read.
       if (!this.#held.has(offset)) for (const folder of this.#order.held) await this.#held.attach(folder)
-      const { content } = await this.#held.read(offset, frameBytes * POSITION_BYTES, chunkBytes)
-      const frame = rawFrame(content)
-      free(content)
-      return frame
+      return this.#held.readFrame(offset, frameBytes * POSITION_BYTES, chunkBytes)
     }
     const record = Buffer.allocUnsafeSlow(HEADER_BYTES + frameBytes)
     const file = await this.#segments.get(segment)

@@ -9,13 +9,12 @@
  * yet, garbage collection gives a patch only a base from its own chain, and a merge gives a patch only a reference as
  * its base.
  */
-import { free, giveBack, lendOwn } from '../../../protocols/buffers.ts'
+import { giveBack, lendOwn } from '../../../protocols/buffers.ts'
 import { noteBulk } from '../../../protocols/engine-flags.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { ChunksInUse } from '../../images/chunks-in-use.ts'
 import type { FrameForm, NewBase, StoredPatch } from '../../images/chunk-store.ts'
 import type { PatchBase } from '../../images/patch.ts'
-import { rawFrame } from '../../images/raw-frame.ts'
 import type { HeldFiles } from '../in-place/held-files.ts'
 import { inWorker } from '../workers/pack-pool.ts'
 import { baseOf, fileOf, isSamePlace, type Link, type ChunkLocation } from './segment-frame.ts'
@@ -42,7 +41,7 @@ export type NewRecord = { readonly frame: Uint8Array; readonly chunkBytes: numbe
 
 type Ports = {
   readonly segments: Pick<Segments, 'frameBytes' | 'read'>
-  readonly files: Pick<HeldFiles, 'has' | 'read'>
+  readonly files: Pick<HeldFiles, 'has' | 'readFrame'>
   readonly inUse: Pick<ChunksInUse, 'markUsed'>
   readonly places: (ids: readonly ChunkId[]) => Promise<(ChunkLocation | undefined)[]>
   readonly placeOf: (id: ChunkId) => Promise<ChunkLocation | undefined>
@@ -229,12 +228,8 @@ export class ChunkChains {
   async #frameOf([id, place]: Entry): Promise<Uint8Array | undefined> {
     const { link } = place
     noteBulk(place.chunkBytes)
-    if (link !== undefined && 'file' in link) {
-      const { content } = await this.#ports.files.read(link.file, link.position, place.chunkBytes)
-      const frame = rawFrame(content)
-      free(content)
-      return frame
-    }
+    if (link !== undefined && 'file' in link)
+      return this.#ports.files.readFrame(link.file, link.position, place.chunkBytes)
     const borrowed = await this.#ports.segments.read(id, place)
     if (borrowed === undefined) return undefined
     const frame = new Uint8Array(borrowed)

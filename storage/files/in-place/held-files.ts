@@ -19,8 +19,10 @@ import { randomInt } from 'node:crypto'
 import type { Stats } from 'node:fs'
 import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { free } from '../../../protocols/buffers.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { Extent } from '../../images/image-reader.ts'
+import { rawFrame } from '../../images/raw-frame.ts'
 import { readAt, type ReadPart } from '../system/bad-sectors.ts'
 import { syncFolder } from '../system/durable.ts'
 import { ifMissing } from '../system/missing.ts'
@@ -182,6 +184,14 @@ export class HeldFiles {
         return { content, unreadable: [{ start: 0, length }] }
       }
     })
+  }
+
+  /** Does what `read` does, and returns the content as an uncompressed frame. */
+  async readFrame(number: number, position: number, length: number): Promise<Uint8Array> {
+    const { content } = await this.read(number, position, length)
+    const frame = rawFrame(content)
+    free(content)
+    return frame
   }
 
   /**

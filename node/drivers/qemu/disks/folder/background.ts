@@ -120,7 +120,7 @@ export class Background {
     for (const [vm, { key }] of this.#ready)
       if (!changes.some((each) => each.vm === vm && each.key === key)) this.#release(vm)
     await oneByOne(changes, async ({ from, vm }) => {
-      await this.#prepare(vm)
+      await this.#prepare(this.#changeOf(vm))
       if ((await from.runningGuest?.(vm)) !== undefined) return
       await this.#settle(vm).catch((error: unknown) => {
         if (failureOf(error).code !== 'ILLEGAL_STATE') throw error
@@ -134,10 +134,10 @@ export class Background {
       const from = this.#changeOf(vm)?.from
       if (from === undefined) return
       await (from.pool ?? ALWAYS_THERE).guard(() => from.upkeep.finishMerges(from.setOf('vms', vm)))
-      const key = this.#changeOf(vm)?.key
-      const prepared = this.#prepare(vm)
+      const change = this.#changeOf(vm)
+      const prepared = this.#prepare(change)
       await prepared.catch(() => {})
-      if (this.#changeOf(vm)?.key === key) return prepared
+      if (this.#changeOf(vm)?.key === change?.key) return prepared
     }
   }
 
@@ -150,11 +150,10 @@ export class Background {
     return { vm, from, to, images, key: `${to.folder} ${images.join()}` }
   }
 
-  /** Writes the bases that a VM has now into its destination pool, and keeps them there. */
-  #prepare(vm: VmId): Promise<void> {
-    const change = this.#changeOf(vm)
+  /** Writes a VM's bases into its destination pool, and keeps them there. */
+  #prepare(change: PoolChange | undefined): Promise<void> {
     if (change === undefined) return Promise.resolve()
-    const { from, images, key, to } = change
+    const { from, images, key, to, vm } = change
     const write = async (): Promise<void> => {
       await checkPoolChange(from, to, vm, vm)
       if (this.#ready.get(vm)?.key !== key) {
