@@ -88,11 +88,9 @@ for (const [phase, lost] of [
         mode: 'cold',
       })
       mesh.phaseIs('aa-3', job, phase)
-      const [source, ...others] = ['aa-3', 'aa-1', 'aa-2'].map(
-        (name) => mesh.context(name).config.identity.peer,
-      )
+      const idOf = (name: string): string => mesh.context(name).config.identity.peer
       if (fault === 'loses power') mesh.host('aa-3').cutPower()
-      else for (const other of others) mesh.cluster.network.cut(source, other)
+      else for (const other of ['aa-1', 'aa-2']) mesh.cluster.network.cut(idOf('aa-3'), idOf(other))
       mesh.run(60_000)
       mesh.value('aa-1', 'vm.delete', { name: 'web', force: true })
       if (fault === 'loses power') mesh.host('aa-3').start()
