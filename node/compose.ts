@@ -33,6 +33,7 @@ import { agreedSpec } from './state/vm-spec.ts'
 import { peersOfSite } from './state/mesh.ts'
 import { hostedAt } from './observation/history/usage.ts'
 import { Bugs } from './base/events/bugs.ts'
+import { Changes } from './toolkit/changes.ts'
 import { Loops } from './toolkit/loops.ts'
 import type { Context } from './features/context.ts'
 
@@ -76,7 +77,10 @@ export class Node {
     ports.guestAccess.reportBugsTo((error) => bugs.report('access to a guest', error))
     const jobs = new Jobs(ports, identity.peerName, bugs)
     const history = new EventHistory(ports)
+    const changes = new Changes(ports.clock)
+    ports.events.watch(() => changes.announce())
     const changed = (): void => {
+      changes.announce()
       this.#upkeep.changed()
       this.#loops.update()
     }
@@ -140,6 +144,7 @@ export class Node {
     const observation: Observation = new Observation(config, ports, {
       ...shared,
       bugs,
+      changes,
       vms: guests.vms,
       damage: () => images.retention.damageReport(),
       loadHistory,
@@ -188,6 +193,7 @@ export class Node {
       health: guests.health,
       routing,
       jobs,
+      changes,
       counts,
       loops: this.#loops,
       memories: new Map(),
@@ -274,6 +280,7 @@ export class Node {
     const { binding, jobs, loadHistory, observation, ports } = this.context
     this.#state = 'stopped'
     this.#loops.stop()
+    this.context.changes.stop()
     this.#copying?.stop()
     jobs.stop()
     this.#upkeep.stop()

@@ -178,7 +178,7 @@ export class SimDisks implements Disks {
         for (const vm of vms)
           if (this.has(vm) && !this.#shelf.open.has(vm) && !this.#shelf.isPoolAway) this.#settle(vm)
       }),
-    copyAhead: (_, done) => done(ok(undefined)),
+    copyAhead: (_, done) => this.#later(0, done, () => {}),
     holdBases: (done) => this.#later(CHANGE_MS, done, () => {}),
   }
 

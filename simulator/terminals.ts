@@ -142,7 +142,13 @@ export class Terminals {
     const lost = failed({ code: 'DAEMON_UNREACHABLE', socket: terms.name })
     if (node === undefined || !host.isServing) return lost
     return ok({
-      hello: { version: VERSION, protocol: CONTROL_MAJOR, peer: terms.name, checksNames: true },
+      hello: {
+        version: VERSION,
+        protocol: CONTROL_MAJOR,
+        peer: terms.name,
+        checksNames: true,
+        announcesChanges: true,
+      },
       isClosed: () => host.node !== node,
       close: () => {},
       ask: (method, params, afterMs) =>

@@ -18,7 +18,7 @@ import { askOlder } from '../features/older-peers/command-requests.ts'
 import { locate } from './socket-path.ts'
 import { type Selection, select } from './output/selection.ts'
 import type { Read } from '../base/config/config.ts'
-import type { Answer, Method } from '../rpc/operations.ts'
+import type { Answer, Method, Params } from '../rpc/operations.ts'
 import { Wait } from './waits/wait.ts'
 import { answerWithCauses, failureWithCauses } from '../features/older-peers/received.ts'
 import type { Views } from './columns/column.ts'
@@ -31,6 +31,8 @@ const POLL_MS = 200
 
 /** The time after which a slow request prints its hint. Most guests shut down sooner. */
 const SLOW_MS = 15_000
+/** A wait for a change is given up this long after its limit, so that a link that is down delays no look. */
+const CHANGE_MS = 2_000
 /**
  * The number of retries after FEATURE_OFF, and their interval. A leader raises its group's feature level within
  * seconds.
@@ -374,11 +376,19 @@ export class Session implements Typed {
     for (const text of shown) warnings.add(text)
   }
 
+  /** Waits for a change on a peer, and returns that peer's count of changes. Returns undefined if it cannot tell. */
+  async untilChange(params: Params<'changes.wait'>): Promise<number | undefined> {
+    const client = await this.#shared.client?.catch(() => undefined)
+    if (client?.hello.announcesChanges !== true) return undefined
+    const answered = await client.ask('changes.wait', params, params.limitMs + CHANGE_MS)
+    return answered.ok ? (answered.value.value as Answer<'changes.wait'>).count : undefined
+  }
+
   /** Whether the peer closes the connection within this time. A peer that stops does so after it has unlocked its data folder. */
   async closesWithin(timeoutMs: number): Promise<boolean> {
     const client = await this.#shared.client
     const wait = new Wait(this, timeoutMs)
-    while (client?.isClosed() === false) if (!(await wait.again(POLL_MS))) return false
+    while (client?.isClosed() === false) if (!(await wait.pause(POLL_MS))) return false
     return true
   }
 
@@ -454,7 +464,7 @@ export class Session implements Typed {
       if (connected.ok || connected.failure.code !== 'DAEMON_UNREACHABLE') return connected
       const { isUnitStarting } = await import('../base/systemd.ts')
       if (!(await isUnitStarting())) return connected
-      if (!(await wait.again(POLL_MS))) return failed({ ...connected.failure, isStarting: true })
+      if (!(await wait.pause(POLL_MS))) return failed({ ...connected.failure, isStarting: true })
     }
   }
 

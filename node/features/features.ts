@@ -112,7 +112,7 @@ export const FEATURES = {
     answers: ['df', 'image', 'kept'],
     resumes: ['image-pull'],
   },
-  jobs: { load: () => import('./jobs/feature.ts'), answers: ['job'] },
+  jobs: { load: () => import('./jobs/feature.ts'), answers: ['changes', 'job'] },
   mesh: {
     load: () => import('./mesh/feature.ts'),
     answers: [

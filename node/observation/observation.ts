@@ -98,6 +98,7 @@ type Ports = {
 type Dependencies = {
   readonly agreement: Agreement
   readonly bugs: Pick<Bugs, 'mark'>
+  readonly changes: { announce(): void }
   readonly counts: Counters
   readonly damage: () => Sample['damage']
   readonly jobs: { list(): JobView[] }
@@ -370,8 +371,9 @@ export class Observation {
       const received = sample.decode(frame)
       const before = this.#reports.samples.get(received.author)?.value
       const verdict = receiveSample(this.#reports, received, { ...this.#arrivalFrom(from), ownSite })
-      const isLeader = this.#deps.agreement.site.role === 'leader'
-      if (isLeader && verdict === 'accept' && isNews(before, received)) this.#siteChanged()
+      if (verdict !== 'accept' || !isNews(before, received)) return verdict
+      this.#deps.changes.announce()
+      if (this.#deps.agreement.site.role === 'leader') this.#siteChanged()
       return verdict
     })
   }

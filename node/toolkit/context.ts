@@ -22,6 +22,7 @@ import type { Removal } from '../cluster/peers/removal.ts'
 import type { Ports } from '../ports.ts'
 import type { LogFollowers } from '../cluster/raft/log-followers.ts'
 import type { Vms } from '../reconcile/vms.ts'
+import type { Changes } from './changes.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
@@ -56,6 +57,7 @@ export type Context = {
   readonly vms: Vms
   readonly secrets: HostSecrets
   readonly jobs: Jobs
+  readonly changes: Changes
   readonly loops: Pick<Loops<never>, 'failures' | 'update' | 'wake'>
   /** The in-memory state of features on this peer (`memory` in feature.ts). */
   readonly memories: Map<unknown, unknown>

@@ -189,6 +189,7 @@ export const RULES: readonly Rule[] = [
   anyone(['image.list'], [], cut.images),
   anyone(['image.show'], [image.named], (request, shown) => cut.images(request, [shown])[0]),
   anyone(['image.plan', 'image.search', 'image.locations'], [namedImage, image.named]),
+  anyone(['changes.wait'], [without('peer')]),
   anyone(['job.list'], [], vm.jobsIn),
   anyone(['job.list-all'], [], (request, all) => ({ ...all, jobs: vm.jobsIn(request, all.jobs) })),
   anyone(['events'], [], cut.events),

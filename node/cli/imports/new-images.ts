@@ -100,7 +100,7 @@ export class NewImages {
 
   async #removeAll(): Promise<void> {
     const wait = new Wait(this.#session, RESTART_MS)
-    while ((await this.#remove()).length > 0) if (!(await wait.again())) break
+    while ((await this.#remove()).length > 0) if (!(await wait.pause())) break
     // The new images are removed once more, because a peer that has just restarted may not have known the newest
     // image's name yet.
     const left = await this.#remove()

@@ -179,7 +179,7 @@ async function pointUnderBar(
     if (spec.barred === source.barred) return { point, spec, variables: contents.variables }
     // The timeout starts after the first recovery point, which has to read whole disks.
     wait ??= new Wait(here, BAR_MS)
-  } while (await wait.again())
+  } while (await wait.pause())
   throw wait.timeout('the bar on the host of the VM', 'godwit status')
 }
 

@@ -105,6 +105,13 @@ export class JobPoller {
     return job.state === 'done' && this.#terms.isChecked === true ? this.#unchecked(job) : job
   }
 
+  /** The full name of the peer that has the job, once that is known. */
+  get peer(): string | undefined {
+    const { peer, site } = this.#last ?? {}
+    if (!peer) return undefined
+    return site === undefined ? peer : `${site}/${peer}`
+  }
+
   get #kind(): JobView['kind'] | undefined {
     return (this.#last ?? this.#terms.begun)?.kind
   }
@@ -188,9 +195,8 @@ export class JobPoller {
 
   /** Returns the name of the job's peer, or undefined if that peer is connected or unknown. */
   async #awayPeer(): Promise<string | undefined> {
-    if (!this.#last?.peer) return undefined
-    const { peer, site } = this.#last
-    const name = site === undefined ? peer : `${site}/${peer}`
+    const name = this.peer
+    if (name === undefined) return undefined
     const isConnected = await this.#session.get('peer.show', { name }, ANSWER_MS).then(
       ({ connected }) => connected,
       () => false,

@@ -8,7 +8,7 @@ import { failureOfJob, INTERRUPTED } from '../failures.ts'
 import { ANSWER_MS, JobPoller, type PollTerms } from './job-poller.ts'
 import { progress } from '../output/progress.ts'
 import type { Session } from '../session.ts'
-import { Wait } from './wait.ts'
+import { LOOK_MS, Wait } from './wait.ts'
 
 /** Within this time, a second Ctrl-C cancels the job. */
 const SECOND_MS = 2_000
@@ -99,7 +99,7 @@ export async function follow(
         session.note(resume(session, id))
         return { exit: INTERRUPTED }
       }
-    } while (await wait.again())
+    } while (await wait.again(LOOK_MS, poller.peer))
     drawing.end()
     if (!isCancelled) session.note(resume(session, id))
     const what = isCancelled ? `the cancel of job ${id}, which goes on,` : `job ${id}`

@@ -90,7 +90,7 @@ async function look(session: Session, id: string, name: string, leftMs: number):
         meanwhile: `${name} was created, and its host starts it`,
         check: `godwit vm show ${isSentAway(session) ? id : name}`,
       }
-      if (!(await wait.again()))
+      if (!(await wait.pause()))
         throw failure.code === 'DAEMON_UNREACHABLE' ? new GodwitError({ ...failure, ...known }) : error
     }
   }

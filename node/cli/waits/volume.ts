@@ -20,7 +20,7 @@ export async function onceStored<T>(session: Session, attempt: () => Promise<T>)
         failure.cause === 'leaving'
           ? await isStoring(session, failure)
           : failure.cause === 'lost' && failure.standby !== undefined
-      if (!isComing || !(await wait.again(AGAIN_MS))) throw error
+      if (!isComing || !(await wait.pause(AGAIN_MS))) throw error
     }
   }
 }

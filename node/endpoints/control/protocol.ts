@@ -20,6 +20,8 @@ export type Hello = {
   readonly peer: string
   /** Set by a peer that enforces node/rpc/exact-names.ts. Peers of release 0.3.0 and earlier do not. */
   readonly checksNames?: true
+  /** Set by a peer that answers `changes.wait`. Peers of release 0.3.0 and earlier do not. */
+  readonly announcesChanges?: true
 }
 export type Request = { readonly id: number; readonly method: string; readonly params: unknown }
 /** The answer to one request. `asOf` is the time of the answer by the peer's clock. */

@@ -230,7 +230,9 @@ function serve(client: Client, serving: Serving, connections: Connections): void
   socket.on('data', read)
   // A socket error means that the client has closed its end.
   socket.on('error', () => socket.destroy())
-  write(socket, { hello: { version, protocol: CONTROL_MAJOR, peer: name, checksNames: true } })
+  write(socket, {
+    hello: { version, protocol: CONTROL_MAJOR, peer: name, checksNames: true, announcesChanges: true },
+  })
 }
 const say = (socket: Socket, line: Answer): void => write(socket, line)
 

@@ -4,7 +4,7 @@
  */
 import { type Done, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
-import { poll, type Routine, waitFor } from '../../base/routine.ts'
+import { type Routine, waitFor } from '../../base/routine.ts'
 import { READER_KEPT_MS, type Reading } from '../../drivers/point-files.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import { tombstoneOf } from '../../state/site.ts'
@@ -14,7 +14,7 @@ import { checkSidecar, ticketFor } from '../vms/access.ts'
 import { findPoint, otherHolders } from './catalog.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The longest time for which a reader outlasts its point or its VM. */
+/** The longest time for which a reader outlasts its point, whose expiry is not announced. */
 const LOOK_MS = 1_000
 
 export const POINT_FILES = {
@@ -60,7 +60,7 @@ export function ticketForFiles(
     }
     function* dismissAtDeletion(): Routine {
       const hasChanged = (): boolean => standingOf(context, point) !== standing
-      if (yield* poll(READER_KEPT_MS, hasChanged, LOOK_MS)) reading?.dismiss?.()
+      if (yield* context.changes.until(READER_KEPT_MS, hasChanged, LOOK_MS)) reading?.dismiss?.()
     }
     const runner = context.bugs.runner('vm files')
     runner.run(resolveAndRead(), (outcome) => {

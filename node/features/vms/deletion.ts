@@ -5,7 +5,7 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, parallel, poll, type Routine } from '../../base/routine.ts'
+import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { deletedVm, isLocked } from '../../state/deletions.ts'
 import { standbyOf } from '../../state/pair-status.ts'
@@ -21,9 +21,12 @@ import { cancelForLostSource, strandedAt } from './lost-source.ts'
 import { showVm } from './list.ts'
 import type { Context, Handlers } from './context.ts'
 
-const POLL_MS = 100
+/** The longest pause of the wait for a deletion, during which the host may also fall silent. */
+const LOOK_MS = 100
 /** The wait for a host to delete the data of a purged VM. A slower host goes on by itself. */
 const SWEEP_MS = 20_000
+/** The wait for the mesh's log to drop a deleted VM's rules. A site that is cut off tells the mesh later. */
+const UNTIE_MS = 2_000
 
 export const VM_DELETION = {
   *'vm.delete'(context, call) {
@@ -38,7 +41,7 @@ export const VM_DELETION = {
       const { id, name } = vm
       refuseIf(whyVolumesLost(context, vm) ?? whyStranded(context, vm))
       yield* proposeSite(context, { kind: 'vm-delete', vm: id, ...purge })
-      const isOver = yield* poll(SETTLE_MS, () => isGoneOrLost(context, id), POLL_MS)
+      const isOver = yield* context.changes.until(SETTLE_MS, () => isGoneOrLost(context, id), LOOK_MS)
       const left = agreement.site.state.vms[id]
       if (left === undefined) return yield* ended(context, vm)
       if (!isOver) refuse(timeoutOf(name, showVm(context, left)))
@@ -66,7 +69,10 @@ export const VM_DELETION = {
 } satisfies Handlers
 
 function* ended(context: Context, { id, name }: SiteVm) {
-  const { state } = context.agreement.site
+  const { mesh, site } = context.agreement
+  // Until the site's leader has told the mesh, the VM's rules by site would still keep a new VM from its place.
+  yield* context.changes.until(UNTIE_MS, () => mesh.state.tied?.[id] === undefined, LOOK_MS)
+  const { state } = site
   const swept = tombstoneOf(state, id)?.isPurged === true && (yield* sweepSite(context, id))
   return { id, name, waitsFor: '', ...(deletedVm(state, id) && { isKept: true }), ...swept }
 }

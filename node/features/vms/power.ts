@@ -9,12 +9,14 @@
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
+import { HURRY_MS } from '../../../protocols/limits.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
-import { attempt, type Routine, sleep, waitFor } from '../../base/routine.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Call } from '../../rpc/call.ts'
+import type { CallOf } from '../../rpc/operations.ts'
 import type { VmView } from '../../rpc/views.ts'
 import type { SiteVm } from '../../state/site.ts'
-import { atHost, SETTLE_MS } from '../../toolkit/forwarding.ts'
+import { answerOf, atHost, SETTLE_MS } from '../../toolkit/forwarding.ts'
 import { isHostLost, uniqueNameOf } from '../../toolkit/lookup.ts'
 import { hasTwin, withMachine } from '../../toolkit/machine-claims.ts'
 import { poolIn } from '../../vm/pools.ts'
@@ -30,7 +32,10 @@ import { tryToCatchUp } from '../../toolkit/logs.ts'
 
 type Wanted = SiteVm['wanted']
 
-const POLL_MS = 200
+/** The longest pause of a wait, which also watches the age of reports. */
+const LOOK_MS = 200
+/** The wait for a host's report of a change, which the host sends within HURRY_MS and a tick. */
+const SHOWN_MS = 2 * HURRY_MS
 /**
  * The time to wait for a host that is not connected to this peer, and whose reports may still arrive through other
  * peers.
@@ -43,34 +48,9 @@ const RELAYED_MS = 15_000
 const UNKNOWN_MS = 10_000
 
 export const VM_POWER = {
-  *'vm.start'(context, call) {
-    const { force } = call.params
-    const vm = yield* atHost(context, call)
-    yield* checkBar(context, vm)
-    if (force) claim(context, vm)
-    yield* waitUntilReleased(context, vm, force)
-    const start = (): Routine<VmView> => setWanted(context, vm, 'running')
-    return yield* force ? start() : withoutTwin(context, vm, start)
-  },
-
-  *'vm.stop'(context, call) {
-    const vm = yield* atHost(context, call)
-    return yield* setWanted(context, vm, 'stopped', call.params.kill)
-  },
-
-  /** Restarts a guest, or starts the VM if it is off. */
-  *'vm.restart'(context, call) {
-    if (!call.params.kill) yield* copyAhead(context, yield* atHost(context, call, COPY_MS + SETTLE_MS))
-    // The VM is looked up again, because it may have changed or moved during the copy.
-    const vm = yield* atHost(context, call)
-    yield* checkBar(context, vm)
-    yield* waitUntilReleased(context, vm)
-    yield* checkPoolRoom(context, vm, poolIn(vm), true)
-    const isStopped = wantedNow(context, vm) === 'stopped'
-    return yield* withoutTwin(context, vm, () =>
-      isStopped ? setWanted(context, vm, 'running') : restart(context, vm, call.params.kill),
-    )
-  },
+  'vm.start': (context, call) => onceShown(context, startVm(context, call)),
+  'vm.stop': (context, call) => onceShown(context, stopVm(context, call)),
+  'vm.restart': (context, call) => onceShown(context, restartVm(context, call)),
 
   /** Resets a guest. A paused guest is also resumed, because it would not boot otherwise. */
   'vm.reset': (context, call) =>
@@ -80,11 +60,61 @@ export const VM_POWER = {
       yield* waitFor((done) => context.vms.power.resume(vm, done))
     }),
 
-  'vm.pause': (context, call) =>
-    onGuest(context, call, 'paused', (vm) => waitFor((done) => context.vms.power.pause(vm, done))),
-  'vm.resume': (context, call) =>
-    onGuest(context, call, 'resumed', (vm) => waitFor((done) => context.vms.power.resume(vm, done))),
+  'vm.pause'(context, call) {
+    const pause = (vm: VmId): Routine => waitFor((done) => context.vms.power.pause(vm, done))
+    return onceShown(context, onGuest(context, call, 'paused', pause))
+  },
+
+  'vm.resume'(context, call) {
+    const resume = (vm: VmId): Routine => waitFor((done) => context.vms.power.resume(vm, done))
+    return onceShown(context, onGuest(context, call, 'resumed', resume))
+  },
 } satisfies Handlers
+
+/**
+ * Runs a command that the VM's host may answer, and then waits for that host's next report. Otherwise a `vm show` right
+ * after the command could give the state from before it.
+ */
+function* onceShown(context: Context, command: Routine<VmView>): Routine<VmView> {
+  const view = yield* answerOf(command)
+  const isShown = (): boolean => {
+    const vm = context.agreement.site.state.vms[view.id]
+    if (vm === undefined || vm.host === context.config.identity.peer) return true
+    return showVm(context, vm).state === view.state
+  }
+  yield* context.changes.until(SHOWN_MS, isShown, LOOK_MS)
+  return view
+}
+
+function* startVm(context: Context, call: CallOf<'vm.start'>): Routine<VmView> {
+  const { force } = call.params
+  const vm = yield* atHost(context, call)
+  yield* checkBar(context, vm)
+  if (force) claim(context, vm)
+  yield* waitUntilReleased(context, vm, force)
+  const start = (): Routine<VmView> => setWanted(context, vm, 'running')
+  return yield* force ? start() : withoutTwin(context, vm, start)
+}
+
+function* stopVm(context: Context, call: CallOf<'vm.stop'>): Routine<VmView> {
+  const vm = yield* atHost(context, call)
+  return yield* setWanted(context, vm, 'stopped', call.params.kill)
+}
+
+/** Restarts a guest, or starts the VM if it is off. */
+function* restartVm(context: Context, call: CallOf<'vm.restart'>): Routine<VmView> {
+  const { kill } = call.params
+  if (!kill) yield* copyAhead(context, yield* atHost(context, call, COPY_MS + SETTLE_MS))
+  // The VM is looked up again, because it may have changed or moved during the copy.
+  const vm = yield* atHost(context, call)
+  yield* checkBar(context, vm)
+  yield* waitUntilReleased(context, vm)
+  yield* checkPoolRoom(context, vm, poolIn(vm), true)
+  const isStopped = wantedNow(context, vm) === 'stopped'
+  return yield* withoutTwin(context, vm, () =>
+    isStopped ? setWanted(context, vm, 'running') : restart(context, vm, kill),
+  )
+}
 
 /**
  * Refuses to start a VM whose spec has the key `barred`. This peer catches up first, because the key may just have been
@@ -209,7 +239,8 @@ function* untilReached(context: Context, vm: SiteVm, goal: Goal): Routine<VmView
     if (isApplied && view.wanted !== wanted) refuse({ code: 'BUSY', vm: vm.name, by })
     const isPaused = view.state === 'paused' && wanted === 'running'
     // Until the host has stored a stop, a failure is that of an earlier start, and says nothing about the stop.
-    const isStoringStop = isHost && wanted === 'stopped' && !vms.isSettled
+    const isStored = vms.isSettled && vms.grantOf(vm.id)?.wanted !== 'running'
+    const isStoringStop = isHost && wanted === 'stopped' && !isStored
     if (isReported && ((view.state === 'failed' && !isStoringStop) || isPaused))
       refuse({ code: 'HYPERVISOR', vm: vm.name, why: view.why })
     if (isHost && view.state === 'unknown' && waitedMs > UNKNOWN_MS && isOfProgram(specOf(vm))) {
@@ -221,7 +252,7 @@ function* untilReached(context: Context, vm: SiteVm, goal: Goal): Routine<VmView
       refuse({ code: 'DEFERRED', vm: `${view.site}/${vm.name}`, host, wanted })
     }
     if (ports.clock.nowMs() >= endMs) refuse(timeoutOf(vm, wanted))
-    yield* sleep(POLL_MS)
+    yield* context.changes.next(LOOK_MS)
   }
 }
 

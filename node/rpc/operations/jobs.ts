@@ -1,9 +1,24 @@
 /** Operations on jobs (operations.ts). */
 import { z } from 'zod'
 import { jobView } from '../views.ts'
-import { flag, listOf, named, nothing, type Rows } from './row.ts'
+import { flag, listOf, named, nothing, type Rows, typedName } from './row.ts'
 
 export const JOBS = {
+  /** Answers when something has changed on a peer, or else after `limitMs`. */
+  'changes.wait': {
+    params: z.strictObject({
+      after: z
+        .int()
+        .optional()
+        .describe('the count of an earlier answer; without it, the answer comes at once'),
+      limitMs: z.int().min(0).max(10_000),
+      peer: typedName.optional().describe('instead of this peer'),
+    }),
+    answer: z.object({ count: z.int().describe('of the changes since that peer has started') }),
+    kind: 'changes',
+    changes: false,
+    askers: 'mesh',
+  },
   'job.list': { ...listOf('job', jobView), path: '/v1/jobs' },
   'job.list-all': {
     params: nothing,

@@ -621,6 +621,9 @@ export function fakePeer(replies: Replies = {}): FakePeer {
     isReady: true,
     stopped: false,
     ask(method, params, done) {
+      // This peer cannot let the command's clock go on, so the command has to sleep. waits.test.ts has peers that announce changes.
+      if (method === 'changes.wait' && !(method in replies))
+        return void setImmediate(done, failed({ code: 'UNSUPPORTED', what: method }))
       asked.push({ method, params })
       const call = asked.filter((each) => each.method === method).length
       const known = { ...REPLIES, ...replies }

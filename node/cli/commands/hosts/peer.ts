@@ -318,8 +318,8 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
       await checkVolumeLeaves(session, answer, volume)
       if (forVolumes.leftMs <= 0) throw keptVolume(answer, volume)
       forVolumes.report(`another host takes over volume ${volume}`)
-      await forVolumes.again()
-    } else if (!(await forVms.again()))
+      await forVolumes.pause()
+    } else if (!(await forVms.pause()))
       throw new GodwitError(
         holds.length > 0
           ? { code: 'PEER_IN_USE', peer, vms: holds }

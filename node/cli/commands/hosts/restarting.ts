@@ -97,7 +97,7 @@ async function waitForOther(session: Session, dataDir: string): Promise<boolean>
     if (holder === undefined || !(await isAlive(holder))) return holder !== undefined
     const why = `process ${holder.pid} restarts it already`
     wait.report(`waiting: ${why}`)
-    if (!(await wait.again(AGAIN_MS)))
+    if (!(await wait.pause(AGAIN_MS)))
       throw new GodwitError({ code: 'RESTART_HELD', peer: session.peer, why })
   }
 }

@@ -197,7 +197,7 @@ async function planOnceLost(session: Session, order: { readonly name: string }):
     } catch (error) {
       if (!(error instanceof GodwitError) || error.failure.code !== 'SITE_JUST_SILENT') throw error
       wait.report(`${order.name} does not answer; waiting until it counts as lost`)
-      if (!(await wait.again(PLAN_AGAIN_MS))) throw error
+      if (!(await wait.pause(PLAN_AGAIN_MS))) throw error
     }
   }
 }

@@ -152,7 +152,7 @@ async function waitForVm(session: Session): Promise<number> {
       now = isAway ? 'this peer does not answer' : 'its site does not answer for it'
     }
     wait.report(`${name}: ${now}`)
-  } while (await wait.again(Math.min(LOOK_MS, wait.leftMs)))
+  } while (await wait.again(Math.min(LOOK_MS, Math.ceil(wait.leftMs))))
   throw wait.timeout(`the wait for ${name} to be ${wanted}`, `godwit vm show ${name}`)
 }
 
