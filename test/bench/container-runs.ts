@@ -8,7 +8,7 @@ import { textOf } from '../../node/base/files.ts'
 import { waitFor } from '../../node/drivers/common/waits.ts'
 import { itemOf, machinesIn, Mesh, must, type Ran } from '../e2e/support.ts'
 import { useOwnGroups } from '../lab/control-groups.ts'
-import { type Row, row } from './bench.ts'
+import { median, type Row, row } from './bench.ts'
 
 export const RUN_CASES = ['start', 'memory', 'volume']
 
@@ -35,13 +35,15 @@ export async function runRows(source: string, rounds: number): Promise<Row[]> {
       ...COMMAND,
     )
     const log = join(peer.folder, 'containers', itemOf<{ id: string }>(made).id, 'serial.log')
+    const prompts: number[] = []
     const start = await medianOf(rounds, async () => {
       await godwit('vm stop app')
       const before = textOf(log)
-      const [seconds] = await Promise.all([
+      const [seconds, promptSeconds] = await Promise.all([
         secondsOf(waitFor('its first line', SLOW_MS, async () => textOf(log) !== before)),
-        godwit('vm start app'),
+        secondsOf(godwit('vm start app')),
       ])
+      prompts.push(promptSeconds)
       return seconds
     })
     const keeper = Number((await machinesIn(peer.folder))[0]?.keeper.pid)
@@ -55,6 +57,14 @@ export async function runRows(source: string, rounds: number): Promise<Row[]> {
     const memory = { metric: 'beyond its program', unit: 'MiB', better: 'lower' } as const
     return [
       row({ case: 'start', ...time, value: start, must: 1, aim: 0.4 }),
+      row({
+        case: 'start',
+        ...time,
+        metric: 'until the prompt',
+        value: median(prompts),
+        must: 0.75,
+        aim: 0.6,
+      }),
       row({
         case: 'start by Podman, without a card',
         ...time,
@@ -130,5 +140,5 @@ async function secondsOf(work: Promise<unknown>): Promise<number> {
 async function medianOf(rounds: number, measure: () => Promise<number>): Promise<number> {
   const values: number[] = []
   while (values.length < rounds) values.push(await measure())
-  return values.toSorted((a, b) => a - b)[rounds >> 1] ?? Number.NaN
+  return median(values)
 }

@@ -41,7 +41,7 @@ export const containers: Bench = async (options) => {
     options.print('starts, memory and synced writes')
     rows.push(...(await runRows(`oci-archive:${archive}:first`, options.quick ? 3 : 7)))
   }
-  const note = `bytes: IP packets both ways between two real peers, ${LINK.rateMbit} Mbit/s and ${LINK.rttMs} ms, over the gzip layers that the second lacks; start: median from typing the command, with a card of kind user`
+  const note = `bytes: IP packets both ways between two real peers, ${LINK.rateMbit} Mbit/s and ${LINK.rttMs} ms, over the gzip layers that the second lacks; start: medians from typing the command, without a card, until its first output and until the prompt`
   return { rows, note }
 }
 

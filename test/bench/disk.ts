@@ -7,7 +7,8 @@
  *   three points ─▶ fill the overlay at full speed ─▶ wait for the fill's replica ─▶ commit until the merge ends ─▶ fill again …
  *
  * A fill and the wait after it are not judged. They stand for the time in which the guest would have written as many random blocks, and
- * the peer is charged for that time at its rate during the second and third point. So the CPU figure is an estimate, which `--full` checks.
+ * the second and third point stand in for that time: the peer is charged at their rate, and their commits count that many times more. So
+ * the CPU figure and the percentiles are estimates, which `--full` checks.
  *
  * `--data FOLDER` keeps the loop device's file for the next run. Standard error shows the slowest commits among the points and the steps of
  * merges. At the end the replica is compared with the disk.
@@ -61,8 +62,9 @@ const CASES: readonly Case[] = [
   { name: '2000 IOPS', blocks: 20, mayFill: false, iops: { must: 0.55, aim: 0.9 } },
 ]
 
-/** Each part is a time of commits without a break. */
-type Measured = { readonly parts: Commit[][]; readonly cpuPerMib: number; readonly holderCpuPerMib: number }
+/** A time of commits without a break. Each of its commits counts `weight` times. */
+type Part = { readonly commits: readonly Commit[]; readonly weight: number }
+type Measured = { readonly parts: Part[]; readonly cpuPerMib: number; readonly holderCpuPerMib: number }
 
 /** What a fill and the wait after it have written and cost, and the commits and the CPU time for which they stand. */
 type Fill = Readonly<Record<'writtenBytes' | 'cpuSeconds' | 'commits' | 'chargedSeconds', number>>
@@ -75,10 +77,10 @@ export const disk: Bench = async (options) => {
   const cases = CASES.filter(({ name }) => name.startsWith(only))
   await using scene = await Scene.open(sizes.mib, data, print)
   const rows = cases[0] === CASES[0] || only === 'files' ? await measureFiles(scene, sizes, print) : []
-  const onPlain = async (): Promise<Commit[][]> => {
-    const parts: Commit[][] = []
+  const onPlain = async (): Promise<Part[]> => {
+    const parts: Part[] = []
     for (const each of cases)
-      parts.push(await scene.plain.write(patternOf(each), () => sleep(1_000 * sizes.plainSeconds)))
+      parts.push(once(await scene.plain.write(patternOf(each), () => sleep(1_000 * sizes.plainSeconds))))
     return parts
   }
   if (cases.length > 0) {
@@ -90,16 +92,18 @@ export const disk: Bench = async (options) => {
     await scene.checkReplica()
     const after = await onPlain()
     for (const [at, each] of cases.entries())
-      rows.push(...rowsOf(each, measured[at] as Measured, [before[at] ?? [], after[at] ?? []], print))
+      rows.push(...rowsOf(each, measured[at] as Measured, [before[at], after[at]] as Part[], print))
   }
   const filled = full
     ? ''
-    : ' At 300 IOPS the overlay is filled close to the merge threshold beforehand, and the CPU time of the skipped commits is estimated.'
+    : ' At 300 IOPS the overlay is filled close to the merge threshold beforehand, and the skipped commits count with the times and the CPU time of commits between merges.'
   const note =
     `${sizes.mib} MiB on ext4 on a loop device, through QEMU's FUSE export; a replica every ${sizes.pointSeconds} s to a peer with ` +
     `its data in memory.${filled}`
   return { rows, note }
 }
+
+const once = (commits: readonly Commit[]): Part => ({ commits, weight: 1 })
 
 const patternOf = ({ blocks }: Case): Pattern => ({
   hasLog: true,
@@ -151,15 +155,16 @@ async function measureCase(
   const { parts, fills } =
     each.mayFill && !full
       ? await commitWithFills(scene, each, sizes, lastMerge)
-      : { parts: [await ours.write(patternOf(each), () => mergeEnds(scene, lastMerge))], fills: [] }
+      : { parts: [once(await ours.write(patternOf(each), () => mergeEnds(scene, lastMerge)))], fills: [] }
+  const judged = parts.flatMap(({ commits }) => commits)
 
   const cpu = scene.cpuSeconds()
   const sum = (key: keyof Fill): number => fills.reduce((total, fill) => total + fill[key], 0)
   const mibOf = (commits: number): number => (commits * each.blocks * BLOCK_BYTES) / MIB
-  const writtenMib = mibOf(parts.flat().length) + sum('writtenBytes') / MIB
+  const writtenMib = mibOf(judged.length) + sum('writtenBytes') / MIB
   const perMib = (whose: keyof typeof cpu): number => (cpu[whose] - began.cpu[whose]) / writtenMib
   const deviceRatio = ((await device.writtenBytes()) - began.deviceBytes) / MIB / writtenMib
-  for (const line of timeline.lines(began.atMs, parts.flat())) print(line)
+  for (const line of timeline.lines(began.atMs, judged)) print(line)
   print(
     `${each.name}: ${writtenMib.toFixed(0)} MiB written, ${deviceRatio.toFixed(1)} times that to the device; CPU s per MiB as measured: ` +
       `host ${perMib('host').toFixed(3)}, holder ${perMib('holder').toFixed(3)}, QEMU ${perMib('qemu').toFixed(3)}`,
@@ -167,7 +172,7 @@ async function measureCase(
   const hostSeconds = cpu.host - began.cpu.host - sum('cpuSeconds') + sum('chargedSeconds')
   return {
     parts,
-    cpuPerMib: hostSeconds / mibOf(parts.flat().length + sum('commits')),
+    cpuPerMib: hostSeconds / mibOf(judged.length + sum('commits')),
     holderCpuPerMib: perMib('holder'),
   }
 }
@@ -180,7 +185,7 @@ async function commitWithFills(
   each: Case,
   sizes: Sizes,
   lastMerge: number,
-): Promise<{ parts: Commit[][]; fills: Fill[] }> {
+): Promise<{ parts: Part[]; fills: Fill[] }> {
   const { ours, timeline } = scene
   const pattern = patternOf(each)
   const hostCpu = (): number => scene.cpuSeconds().host
@@ -191,7 +196,7 @@ async function commitWithFills(
   const cpuPerCommit = (hostCpu() - cpuAtFirst) / steady.length
   timeline.note(`the next two points took ${(1_000 * cpuPerCommit).toFixed(2)} ms of CPU for each commit`)
   const randomBytesPerCommit = pattern.randomBlocks * BLOCK_BYTES
-  const parts = [first, steady]
+  const parts = [once(first)]
   const fills: Fill[] = []
   while (timeline.merges < lastMerge) {
     const next = timeline.merges + 1
@@ -210,9 +215,10 @@ async function commitWithFills(
         chargedSeconds: commits * cpuPerCommit,
       })
     }
-    parts.push(await ours.write(pattern, () => mergeEnds(scene, next)))
+    parts.push(once(await ours.write(pattern, () => mergeEnds(scene, next))))
   }
-  return { parts, fills }
+  const skipped = fills.reduce((sum, { commits }) => sum + commits, 0)
+  return { parts: [...parts, { commits: steady, weight: 1 + skipped / steady.length }], fills }
 }
 
 /** Fills the overlay until a busy guest has `leftBytes` to write before a merge is due. @returns The bytes that were written. */
@@ -235,7 +241,7 @@ async function settle(scene: Scene): Promise<void> {
   over.abort()
 }
 
-function rowsOf(each: Case, measured: Measured, plainParts: Commit[][], print: Options['print']): Row[] {
+function rowsOf(each: Case, measured: Measured, plainParts: Part[], print: Options['print']): Row[] {
   const { name } = each
   const ours = summaryOf(measured.parts, each)
   const plain = summaryOf(plainParts, each)
@@ -253,15 +259,21 @@ function rowsOf(each: Case, measured: Measured, plainParts: Commit[][], print: O
   ]
 }
 
-function summaryOf(parts: readonly Commit[][], { blocks }: Case) {
-  const spanMs = (part: readonly Commit[]): number => {
-    const last = part.at(-1)
-    return last === undefined ? 0 : last.atMs + Math.max(COMMIT_MS, last.tookMs) - (part[0] as Commit).atMs
+function summaryOf(parts: readonly Part[], { blocks }: Case) {
+  const spanMs = (commits: readonly Commit[]): number => {
+    const last = commits.at(-1)
+    return last === undefined ? 0 : last.atMs + Math.max(COMMIT_MS, last.tookMs) - (commits[0] as Commit).atMs
   }
-  const seconds = parts.reduce((sum, part) => sum + spanMs(part), 0) / 1_000
-  const times = Float64Array.from(parts.flat(), ({ tookMs }) => tookMs).sort()
-  const at = (share: number): number => times[Math.floor(share * (times.length - 1))] ?? Number.NaN
-  return { iops: (times.length * blocks) / seconds, p50Ms: at(0.5), p99Ms: at(0.99), longestMs: at(1) }
+  const seconds = parts.reduce((sum, { commits, weight }) => sum + weight * spanMs(commits), 0) / 1_000
+  const count = parts.reduce((sum, { commits, weight }) => sum + weight * commits.length, 0)
+  const slowestFirst = parts
+    .flatMap(({ commits, weight }) => commits.map(({ tookMs }) => ({ tookMs, weight })))
+    .sort((a, b) => b.tookMs - a.tookMs)
+  const at = (share: number): number => {
+    let slower = 0
+    return slowestFirst.find(({ weight }) => (slower += weight) > (1 - share) * count)?.tookMs ?? Number.NaN
+  }
+  return { iops: (count * blocks) / seconds, p50Ms: at(0.5), p99Ms: at(0.99), longestMs: at(1) }
 }
 
 const higher = (name: string, metric: string, value: number, terms: Goals): Row =>

@@ -1,5 +1,5 @@
 /**
- * A disk of Godwit, with a point each minute and its merges, beside a plain qcow2 file with the same data. Both are in the same kind of
+ * A disk of Godwit, with a scheduled point each minute and its merges, beside a plain qcow2 file with the same data. Both are in the same kind of
  * QEMU with direct I/O, which shows them as a file (FUSE). One request is in progress at a time, and every 64th write is flushed.
  */
 import { execFile, execFileSync, spawn } from 'node:child_process'
@@ -8,7 +8,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
+import type { CapturedDisk } from '../../../node/drivers/disks.ts'
+import type { Series } from '../../../node/drivers/moment.ts'
 import { connectQmp, type Qmp } from '../../../node/drivers/qemu/qmp.ts'
+import { newUlid } from '../../../protocols/ids.ts'
+import { toPromise } from '../../../storage/images/answer-promise.ts'
 import { realUntil } from '../../contracts/until.ts'
 import { buildGuestImage } from '../../guest/guest.ts'
 import { HeldHost, MIB } from '../../node/drivers/qemu/held-host.ts'
@@ -99,6 +103,21 @@ async function ofPlainFile(folder: string, raw: string, seconds: number): Promis
   }
 }
 
+/** Returns a function that takes the next point of a schedule, which the driver may store as a delta on the one before. */
+function scheduledPoints(host: HeldHost): () => Promise<void> {
+  let after: Series['after']
+  return async () => {
+    const id = newUlid(Date.now(), Math.random)
+    const [disk] = await toPromise<CapturedDisk[]>((done) =>
+      host.disks.capture(VM, done, { series: { id, after } }),
+    )
+    const { bytes, delta, image } = disk as CapturedDisk
+    for (const kept of [image, delta?.base?.image]) if (kept !== undefined) host.kept.add(kept)
+    const step = delta && { after: '', deltas: [{ slot: 0, image, bytes: delta.bytes }] }
+    after = { id, disks: [{ image, bytes }], step }
+  }
+}
+
 async function ofGodwit(folder: string, raw: string, seconds: number): Promise<number[]> {
   const host = await HeldHost.open(join(folder, 'host'), {
     scratch: join(folder, 'scratch'),
@@ -113,7 +132,7 @@ async function ofGodwit(folder: string, raw: string, seconds: number): Promise<n
     await host.start(VM, await host.import(raw))
     await host.holdBases()
     const upkeep = Promise.all([
-      every(POINT_MS, () => host.point(VM)),
+      every(POINT_MS, scheduledPoints(host)),
       every(LOOK_MS, () => host.mergeOnce(VM)),
     ])
     const rates = await ratesOf(host.qmpOf(VM) as Qmp, folder, seconds)
