@@ -150,8 +150,10 @@ export class Conversation {
     this.#outbox.send(encode({ kind: 'have-more', indexes: [...indexes] }))
   }
 
-  want(indexes: readonly number[]): void {
-    this.#outbox.send(encode({ kind: 'want', indexes: this.#toChannel(indexes) }))
+  want(indexes: readonly number[], isRaw = false): void {
+    this.#outbox.send(
+      encode({ kind: 'want', indexes: this.#toChannel(indexes), ...(isRaw && { raw: true }) }),
+    )
   }
 
   cancel(indexes: readonly number[]): void {

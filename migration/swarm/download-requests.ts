@@ -5,6 +5,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import type { Land } from '../../storage/images/landing.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 import type { Progress, Report } from './progress.ts'
 
@@ -52,6 +53,11 @@ export type DownloadRequest = {
   readonly like?: ImageId | undefined
   /** Set if a guest already runs on the image. Chunks are then fetched whole, in the order in which it needs them. */
   readonly reader?: Reader | undefined
+  /**
+   * Set if the image is to be the base of a disk, and comes from this site. Its chunks are then written into that base,
+   * if most of them are missing. Only the first request of a download can ask for that.
+   */
+  readonly land?: Land | undefined
   /** Returns whether a peer belongs to this site. Such peers are preferred as sources. */
   readonly isSameSite: (peer: PeerId) => boolean
   /** Called when the download leaves the queue and begins. */

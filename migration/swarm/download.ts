@@ -20,6 +20,7 @@ import type { Hello } from '../../protocols/swarm/messages.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import { isSameSize } from '../../storage/images/changes.ts'
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
+import type { Land, Landing } from '../../storage/images/landing.ts'
 import { chunkCount, chunkLength, type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
 import type { Missing } from '../availability/missing-chunks.ts'
 import { listingTimeoutMs } from '../block-dedup/bases.ts'
@@ -29,6 +30,7 @@ import type { SourceEvent } from './conversation.ts'
 import { DownloadReports } from './download-reports.ts'
 import { type DownloadRequest, DownloadRequests } from './download-requests.ts'
 import { type DownloadState, startDownload } from './download-state.ts'
+import { FrameChoice } from './frame-choice.ts'
 import { guardedPorts } from './guarded-ports.ts'
 import { ManifestSearch } from './manifest-search.ts'
 import { type Effect, type Event, step } from './picker.ts'
@@ -98,6 +100,10 @@ export class Download {
   #state: DownloadState | undefined
   /** The fetcher of blocks, or undefined if this download fetches only whole chunks. */
   #blocks: BlockFetch | undefined
+  readonly #land: Land | undefined
+  /** The base file that takes the chunks in place of the store. */
+  #landing: Landing | undefined
+  readonly #form = new FrameChoice()
   /** The sources' reports about their chunks that arrived before this download knew which chunks it lacks. */
   #earlyEvents: { channel: SourceChannel; event: SourceEvent }[] = []
   /** Peers of this site that download the same image. */
@@ -108,12 +114,13 @@ export class Download {
   #waitsFor = ''
 
   constructor(
-    { image, like }: Pick<DownloadRequest, 'image' | 'like'>,
+    { image, land, like }: Pick<DownloadRequest, 'image' | 'land' | 'like'>,
     shared: SwarmPorts,
     callbacks: Callbacks,
   ) {
     const ports = guardedPorts(shared, (callback) => this.#guard(callback))
     this.#image = image
+    this.#land = land
     this.#isLater = like !== undefined
     this.#isUnique = like === BLANK.image
     this.#ports = ports
@@ -339,7 +346,7 @@ export class Download {
       this.#ports,
       { isStopped, reserved },
       this.#guard((outcome) => {
-        if (outcome.ok) this.#fetch(manifest, outcome.value)
+        if (outcome.ok) this.#openLanding(manifest, outcome.value)
         else this.#finish(outcome)
       }),
     )
@@ -360,6 +367,17 @@ export class Download {
 
   #answerManifestRequests(manifest: Manifest): void {
     this.#requests.answerManifestRequests({ manifest, report: this.#report(manifest, NOTHING_FETCHED) })
+  }
+
+  /** An image that this peer mostly holds needs no base of its own, because its disk can start on a similar one. */
+  #openLanding(manifest: Manifest, missing: Missing): void {
+    if (this.#land === undefined || 2 * missing.count <= manifest.hashes.runs.content)
+      return this.#fetch(manifest, missing)
+    const opened = (landing: Landing | undefined): void => {
+      this.#landing = landing
+      if (this.#phase !== 'ended') this.#fetch(manifest, missing)
+    }
+    this.#land(manifest, this.#guard(opened))
   }
 
   #fetch(manifest: Manifest, missing: Missing): void {
@@ -539,8 +557,15 @@ export class Download {
   #perform(effect: Effect, frame: Uint8Array | undefined, wireBytes: number | undefined): void {
     if (this.#phase !== 'fetching') return
     switch (effect.kind) {
-      case 'want':
-        return this.#channels.get(effect.peer)?.conversation?.want(effect.indexes)
+      case 'want': {
+        const channel = this.#channels.get(effect.peer)
+        // The store would keep a raw chunk as it is, so only a landing gets such chunks.
+        const isRaw = this.#form.isRaw && this.#landing?.isOpen === true && channel?.isSameSite === true
+        return channel?.conversation?.want(
+          effect.indexes,
+          isRaw && this.#requests.bytesPerSecond === Infinity,
+        )
+      }
       case 'cancel':
         return this.#channels.get(effect.peer)?.conversation?.cancel(effect.indexes)
       case 'fetch-blocks':
@@ -587,6 +612,10 @@ export class Download {
       else this.#finish(outcome)
     }
     const chunkBytes = chunkLength(manifest, index)
+    if (this.#landing?.isOpen === true) {
+      this.#form.received(this.#ports.clock.nowMs(), bytes, chunkBytes)
+      return this.#landing.write(index, id, frame, this.#guard(written))
+    }
     const earlier = this.#earlier()
     const like = earlier && index < chunkCount(earlier) ? readableChunkAt(earlier, index) : undefined
     // An assembled chunk was hashed and packed by this process, so the store need not verify it again.

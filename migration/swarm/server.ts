@@ -3,7 +3,7 @@
  *
  * Bounds: at most SERVE_AHEAD_BYTES_MAX of frames are read before a channel takes them, and SERVE_READS_MAX chunks are
  * read at once. Sessions take turns, so a downloader with many requests does not starve the others. Chunks are sent as
- * they are stored.
+ * they are stored. A chunk that lies in a disk's file is compressed first, unless a peer of this site asks for it raw.
  */
 import { type Failure, failureOf } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
@@ -26,6 +26,7 @@ import {
   pieceHead,
   PROTOCOL,
 } from '../../protocols/swarm/messages.ts'
+import type { Done } from '../../protocols/outcome.ts'
 import { isUnknown } from '../../protocols/shape.ts'
 import { Tasks } from '../../protocols/tasks.ts'
 import type { Channel } from '../../protocols/transport.ts'
@@ -194,6 +195,7 @@ export class Server {
           : this.#protocolError(session, 'a list out of order')
       case 'want':
         for (const index of message.indexes) session.wants.add(index)
+        session.form = message.raw === true && !this.#isOtherSite(session.channel.peer) ? 'any' : 'compressed'
         if (session.wants.size > 2 * REQUESTS_PER_SOURCE_MAX)
           return this.#protocolError(session, 'too many requests')
         this.#seederOf(session)?.wanted(session, message.indexes)
@@ -270,7 +272,7 @@ export class Server {
     if (id === undefined) return session.outbox.send(encode({ kind: 'lack', index }))
     this.#reads++
     session.reads++
-    this.#ports.chunks.read(id, (outcome) => {
+    const send: Done<Uint8Array> = (outcome) => {
       this.#reads--
       session.reads--
       if (!session.closed) {
@@ -284,6 +286,7 @@ export class Server {
         }
       }
       this.#startReads()
-    })
+    }
+    this.#ports.chunks.read(id, send, session.form)
   }
 }

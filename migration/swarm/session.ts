@@ -18,6 +18,7 @@ import {
   nextReadable,
   readableChunkAt,
 } from '../../storage/images/manifest.ts'
+import type { FrameForm } from '../../storage/images/chunk-store.ts'
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
 import { encodeGroup } from '../../storage/images/manifest-form.ts'
 import { groupCount } from '../../storage/images/merkle.ts'
@@ -42,6 +43,8 @@ export class Session {
   readonly outbox: Outbox
   /** The requested chunks that are not read yet, in the order of the requests. */
   readonly wants = new Set<number>()
+  /** The form of chunks that the newest request has asked for. */
+  form: FrameForm = 'compressed'
   reads = 0
   /** Whether this downloader and the image's other downloaders were told about each other. */
   isIntroduced = false

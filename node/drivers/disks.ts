@@ -8,6 +8,7 @@ import type { ImageId, VmId } from '../../protocols/ids.ts'
 import { type Done, refuse } from '../../protocols/outcome.ts'
 import type { Point } from '../../protocols/points.ts'
 import type { ChunkNames } from '../../storage/images/chunk-names.ts'
+import type { Land } from '../../storage/images/landing.ts'
 import type { DiskChange } from '../vm/disk-slots.ts'
 import type { Cause } from '../../protocols/causes.ts'
 
@@ -67,6 +68,11 @@ export type Disks<Handle = unknown> = {
    * the chunks that have arrived.
    */
   readonly foresee?: (vm: VmId, disks: DiskState) => void
+  /**
+   * Lets the downloads of images for disks in this pool write the base files of those disks. Call `release` once the
+   * disks are staged or made, or will not be.
+   */
+  readonly landings?: (pool: string | undefined) => Landings
   /** Deletes the disks that were staged (made in advance) for the VM, and cancels a `stage` in progress. */
   unstage(vm: VmId, done: Done<void>): void
   /**
@@ -202,6 +208,8 @@ export type KeptChanges = {
   readonly isShared: boolean
 }
 
+export type Landings = { readonly land: Land; release(): void }
+
 export type ImageData = { readonly image: ImageId; readonly dataBytes: number }
 
 export type PoolState = {
@@ -260,6 +268,8 @@ export type StoreAccess = {
    * that other VMs, names, pins, fleets and volumes keep on this host.
    */
   imagesByOwner(isOwn: (vm: VmId) => boolean): ImagesByOwner
+  /** Returns the VMs that have the image in a recovery point on this host, and all images with a name at this site. */
+  sourcesOf(image: ImageId): { readonly vms: readonly VmId[]; readonly named: readonly ImageId[] }
   /** Without it, every image must be complete before a disk is made on it. */
   readonly incomplete?: Incomplete
 }

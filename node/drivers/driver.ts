@@ -103,7 +103,9 @@ export type Capture = (vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment) =>
 export type Granted = {
   vms(): readonly VmId[]
   /** Returns a VM's grant, or undefined if the VM has none or is being deleted. */
-  of(vm: VmId): { readonly epoch: Epoch; readonly spec: string } | undefined
+  of(
+    vm: VmId,
+  ): { readonly epoch: Epoch; readonly spec: string; readonly wanted?: 'running' | 'stopped' } | undefined
   /** Returns the pool in the spec of a VM that is on this host or is moving to it. */
   readonly poolOf: (vm: VmId) => string | undefined
 }

@@ -285,6 +285,7 @@ function routedDisks(drivers: Drivers): Disks {
     pools: () => main.pools?.() ?? [],
     ...(main.checkPoolChange && { checkPoolChange: main.checkPoolChange.bind(main) }),
     ...(main.checkRoom && { checkRoom }),
+    ...(main.landings && { landings: main.landings }),
     ...(main.usage && { usage: main.usage.bind(main) }),
     has: (vm) => of(vm).has(vm),
     madeFrom: (vm) => of(vm).madeFrom(vm),

@@ -173,7 +173,8 @@ const shape = tagged({
   'have-more': record({ indexes }),
   /** Source → downloader: other downloaders of this image, which are sources of it, or will be soon. */
   peers: record({ peers: list(text(64), SOURCES_MAX) }),
-  want: record({ indexes }),
+  /** Downloader → source. With `raw`, a source of the same site need not compress the chunks that it holds raw. */
+  want: record({ indexes, raw: optional(boolean) }),
   /** Source → downloader: the source does not hold the requested chunk after all, or found it corrupt. */
   lack: record({ index }),
   cancel: record({ indexes }),

@@ -81,6 +81,7 @@ class Host {
     upkeep.follow({
       mark,
       imagesByOwner: () => ({ own: disks.neededImages(vm), others: [] }),
+      sourcesOf: () => ({ vms: [], named: [] }),
       discard(images) {
         const needed = [...disks.neededImages(vm), ...(copies.of(vm)?.neededImages ?? [])]
         for (const image of images) if (!needed.includes(image)) manifests.remove(image, () => {})

@@ -41,6 +41,7 @@ import { cannotStart } from '../../vm/protection/copy-advice.ts'
 import type { Copy } from '../../drivers/pairing.ts'
 import { hasLessFree } from '../../observation/history/disk-trend.ts'
 import { CANNOT_WRITE, LACKS_FOLDER } from '../../vm/disks-folder.ts'
+import { poolIn } from '../../vm/pools.ts'
 import type { Pull } from '../images/store/downloads.ts'
 import type { Reference } from '../images/store/references.ts'
 import type { Retention } from '../images/store/retention.ts'
@@ -285,19 +286,21 @@ function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): 
  */
 function* fetchPoint(
   ports: Ports,
-  { pull, retention }: Dependencies['images'],
+  { agreement, images: { pull, retention } }: Pick<Dependencies, 'agreement' | 'images'>,
   point: Point,
   from: PeerId,
   signal: AbortSignal,
 ): Routine {
   const use = retention.use(...imagesOf(contentOf(point.disks, point)))
-  signal.addEventListener('abort', () => use.release())
+  const isNear = agreement.site.state.hosts[from] !== undefined
+  const landings = isNear ? ports.drivers.disks.landings?.(poolIn(point)) : undefined
+  for (const each of [use, landings]) signal.addEventListener('abort', () => each?.release())
   const copied = yield* storeCopy(ports.drivers, point.vm)
   try {
     using _copied = retention.use(...copied)
     const disks = point.disks.map((disk, at) => ({ ...disk, like: copied[at] }))
     yield* cancellable(signal, (done) =>
-      pull({ images: contentOf(disks, point), holders: [from] }, () => {}, done),
+      pull({ images: contentOf(disks, point), holders: [from], land: landings?.land }, () => {}, done),
     )
   } finally {
     retention.discard(copied)
@@ -308,7 +311,10 @@ function forStandby(ports: Ports, { agreement, images, vms, ...deps }: Dependenc
   return {
     fetch(point, from, done) {
       const fetching = new AbortController()
-      new Runner(ports.clock).run(fetchPoint(ports, images, point, from, fetching.signal), done)
+      new Runner(ports.clock).run(
+        fetchPoint(ports, { agreement, images }, point, from, fetching.signal),
+        done,
+      )
       return { release: () => fetching.abort() }
     },
     // The running guest's epoch counts too. After a restore of the data folder, that guest may be the only trace of a

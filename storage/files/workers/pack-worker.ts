@@ -7,7 +7,7 @@ import { createHash, hash } from 'node:crypto'
 import { constants, zstdCompressSync, type ZstdOptions } from 'node:zlib'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { DeltaInput, StoredChunk } from '../../images/block-work.ts'
-import { chunkIdOf, pack } from '../../images/chunk-content.ts'
+import { chunkIdOf, pack, unpackSync } from '../../images/chunk-content.ts'
 import type { FrameForm } from '../../images/chunk-store.ts'
 import { rawFrame } from '../../images/raw-frame.ts'
 import { encodeDelta } from '../../images/delta.ts'
@@ -38,6 +38,7 @@ import {
   writeBlocks,
   type Writes,
 } from '../in-place/overlaid-chunks.ts'
+import { writeAtSync } from '../system/full-writes.ts'
 import { serve } from './thread.ts'
 
 type Scan = {
@@ -87,6 +88,18 @@ type Tasks = {
   /** Tasks for merging a disk's overlay into its base file (../in-place/overlaid-chunks.ts). */
   readonly compare: (comparison: Comparison) => Compared
   readonly write: (job: { readonly file: number; readonly writes: readonly Writes[] }) => void
+  /**
+   * Verifies a frame, and writes its content into a file. `frameBytes` is 0 if the content does not match `id`. For a
+   * sample it is the size of a newly compressed frame.
+   */
+  readonly land: (chunk: {
+    readonly file: number
+    readonly id: ChunkId
+    readonly frame: Uint8Array
+    readonly chunkBytes: number
+    readonly position: number
+    readonly isSample: boolean
+  }) => { readonly frameBytes: number }
   /** Makes one zstd frame. */
   readonly compress: (job: {
     readonly content: Uint8Array
@@ -174,6 +187,12 @@ const TASKS: Tasks = {
       free(each.data)
     }
   },
+  land: ({ chunkBytes, file, frame, id, isSample, position }) =>
+    freeing(unpackSync(id, frame, chunkBytes), (content) => {
+      if (content === undefined) return { frameBytes: 0 }
+      writeAtSync(file, content, position)
+      return { frameBytes: isSample ? freeing(pack(content), ({ length }) => length) : frame.length }
+    }),
   compress({ content, level, dictionary }) {
     const options: ZstdOptions = { params: { [constants.ZSTD_c_compressionLevel]: level } }
     return moved(zstdCompressSync(content, dictionary === undefined ? options : { ...options, dictionary }))

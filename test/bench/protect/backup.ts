@@ -92,6 +92,7 @@ async function measure(change: Change, bytes: number, days: number): Promise<Cha
       discard: () => {},
       freeSpace: (done) => done(),
       imagesByOwner: () => ({ own: [], others: [] }),
+      sourcesOf: () => ({ vms: [], named: [] }),
     })
     await held.hold(base.image, join(folder, 'base.raw'), () => true)
     for (const backUp of rivals.values()) await backUp('one')

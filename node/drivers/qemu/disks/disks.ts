@@ -24,16 +24,18 @@ import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
 import { failureOf } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { ALWAYS_THERE } from '../../../../storage/files/system/mount.ts'
+import type { Landing } from '../../../../storage/images/landing.ts'
+import type { Manifest } from '../../../../storage/images/manifest.ts'
 import type { DiskChange } from '../../../vm/disk-slots.ts'
 import { answer, turnsByKey, withDone } from '../../common/waits.ts'
-import type { Disks, KeptCopy, KeptChanges, KeptCopyDetails } from '../../disks.ts'
+import type { Disks, KeptCopy, KeptChanges, KeptCopyDetails, Landings } from '../../disks.ts'
 import type { Capture } from '../../driver.ts'
 import { CaptureTurns } from './captures/capture-turns.ts'
 import { Background } from './folder/background.ts'
 import { capture, captureKept, deltasIn } from './captures/captures.ts'
 import { checkCopy, makeCopy, type NewCopy, promoteCopy } from './folder/copy-disks.ts'
 import { DiskFolders, type FoldersOptions } from './folder/folders.ts'
-import type { Inventory, Kind, WithWriter } from './folder/inventory.ts'
+import { type Inventory, type Kind, vmOf, type WithWriter } from './folder/inventory.ts'
 import { basesIn, changePool, checkPoolChange } from './folder/pool-change.ts'
 import { madeFrom, neededBy } from './folder/records.ts'
 import { checkRoom, ownBytes, usageOf } from './folder/room.ts'
@@ -50,13 +52,13 @@ import { checkTpm, variablesIn } from '../firmware/firmware-files.ts'
 import type { DiskFile } from '../machine.ts'
 import { outgrownBy } from './files/layers.ts'
 import { diskPath, usedBytes } from './files/overlays.ts'
-import type { Disk } from './folder/staged-disks.ts'
+import type { Allowance, Disk } from './folder/staged-disks.ts'
 import { ReadRecorders } from './files/read-recorder.ts'
 import { keepChanges } from './folder/emptying.ts'
 
 /**
- * The most data that is written into an overlay on a similar backing file when a disk is made from a recovery point,
- * about a second of work. A disk that differs more from every backing file gets its own.
+ * The most data that is written into an overlay on a similar backing file while a guest waits for a disk from a recovery
+ * point, about a second of work. A disk that differs more from every backing file gets its own.
  */
 const NEAR_BYTES_MAX = 256 * 1024 ** 2
 
@@ -98,8 +100,8 @@ export type QemuDisks = Disks<DiskFile> & {
   basesOf(vm: VmId): { readonly image: ImageId; readonly path: string }[]
   /** Returns whether a read of this base file would fail again, because data of its image has not been downloaded. */
   lacksData(base: string): boolean
-  /** Registers, once, the function that returns the pool named in a VM's spec. */
-  followPools(wishOf: DiskFolders['wishOf']): void
+  /** Registers, once, the functions that return the pool named in a VM's spec, and whether the VM is meant to be off. */
+  follow(wishOf: DiskFolders['wishOf'], staysOff: (vm: VmId) => boolean): void
   /** Applies disk changes as `change` does, but while the guest runs. */
   changeOpen(vm: VmId, changes: readonly DiskChange[], open: OpenDisks): Promise<void>
 }
@@ -107,6 +109,7 @@ export type QemuDisks = Disks<DiskFile> & {
 export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   const folders = new DiskFolders(options)
   await folders.load()
+  let staysOff = (_: VmId): boolean => false
   const captures = new CaptureTurns()
   const changingPool = turnsByKey<VmId>()
   const background = new Background(folders, settle)
@@ -165,6 +168,12 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       if (here !== kept) await folders.on(here, () => here.inTurn(() => remove(here, vm)))
   }
 
+  /** Nobody waits for a VM that stays off, so all its changes go into an overlay, unless it is started meanwhile. */
+  function allowanceOf(vm: VmId): Allowance {
+    if (!staysOff(vm)) return { bytesMax: NEAR_BYTES_MAX }
+    return { mayWrite: (leftBytes) => staysOff(vm) || leftBytes <= NEAR_BYTES_MAX }
+  }
+
   async function ready(vm: VmId, state: DiskState, extras: Extras): Promise<DiskFile[]> {
     if (folders.all.length > 1) await settleOrStay(vm)
     return folders.making(homeOf(vm), 'vms', vm, async (here) => {
@@ -172,7 +181,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       // cause.
       const isComplete = !state.some(({ image }) => here.bases.isIncomplete(image))
       if (extras.origin !== undefined && !here.vms.has(vm) && isComplete)
-        await here.stage(vm, state, NEAR_BYTES_MAX).catch(() => {})
+        await here.stage(vm, state, allowanceOf(vm)).catch(() => {})
       const inTurn = (): Promise<DiskFile[]> => here.inTurn(() => prepare(here, vm, state, extras))
       if (here.vms.has(vm) || here.staged.find(vm, state) !== undefined) return inTurn()
       // The backing files are opened outside the disk folder's queue. That takes minutes on a nearly full host, and
@@ -186,7 +195,10 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
 
   return {
     copies: copyDisks(folders, alone),
-    followPools: (wishOf) => void (folders.wishOf = wishOf),
+    follow(wishOf, isOff) {
+      folders.wishOf = wishOf
+      staysOff = isOff
+    },
     prepare: (vm, state, done, variables, origin) =>
       answer(
         ready(vm, state, { variables, origin }).then((files) => recorders.attach(vm, of(vm), files)),
@@ -224,7 +236,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     has: (vm) => disksOf(vm) !== undefined,
     stage: (vm, state, done, bytesMax) =>
       answer(
-        folders.on(folders.wished(vm), (here) => here.stage(vm, state, bytesMax)),
+        folders.on(folders.wished(vm), (here) => here.stage(vm, state, { bytesMax })),
         done,
       ),
     foresee(vm, state) {
@@ -234,6 +246,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       // reports any real fault.
       foresee().catch(() => {})
     },
+    landings: (pool) => landingsIn(folders, folders.named(pool)),
     unstage: withDone(async (vm: VmId) => {
       // An unavailable pool is not awaited. Its staged disks are deleted once it responds.
       const dropped = folders.all.map(async ({ pool = ALWAYS_THERE, staged }) => {
@@ -359,10 +372,29 @@ function copyDisks(
   }
 }
 
+function landingsIn(folders: DiskFolders, here: Inventory): Landings {
+  const released = Promise.withResolvers<void>()
+  const land = async (manifest: Manifest): Promise<Landing | undefined> => {
+    await here.id.check()
+    const landing = await here.bases.land(manifest)
+    if (landing !== undefined)
+      released.promise.then(() => here.bases.endLanding(manifest.image, landing)).catch(() => {})
+    return landing
+  }
+  // Whatever keeps the file from being begun is reported when the disks are made.
+  return {
+    land: (manifest, done) =>
+      answer(
+        folders.on(here, () => land(manifest)),
+        (begun) => done(begun.ok ? begun.value : undefined),
+      ),
+    release: released.resolve,
+  }
+}
+
 const keptIn = ({ kept, keptDetails }: Inventory): KeptCopy[] =>
   [...keptDetails].map(([name, details]) => {
     const disks = kept.get(name) ?? []
     const content = details.content.map((image, slot) => ({ image, bytes: disks[slot]?.bytes ?? 0 }))
-    // A VM id contains no dot, so the id is the part of the name before the first dot.
-    return { name, vm: name.slice(0, name.indexOf('.')), neededImages: neededBy(disks), ...details, content }
+    return { name, vm: vmOf(name), neededImages: neededBy(disks), ...details, content }
   })

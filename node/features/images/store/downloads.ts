@@ -29,6 +29,7 @@ type Wanted = {
   readonly isUrgent?: boolean
   readonly purpose?: DownloadRequest['purpose']
   readonly lane?: DownloadRequest['lane']
+  readonly land?: DownloadRequest['land']
   /**
    * With this callback, the download waits when a traffic budget is used up. Without it, the download fails with
    * BUDGET_SPENT.
@@ -83,7 +84,7 @@ export class Downloads {
   };
 
   *#pull(wanted: Wanted, onCost: (cost: Cost) => void, signal: AbortSignal): Routine<Cost> {
-    const { images, holders = [], bytesPerSecond, onWait, isUrgent, lane, purpose } = wanted
+    const { images, holders = [], bytesPerSecond, onWait, isUrgent, land, lane, purpose } = wanted
     let cost: Cost = { ...NO_COST, totalBytes: images.reduce((sum, { bytes }) => sum + bytes, 0) }
     const onProgress: Callbacks['onProgress'] = (progress) => onCost(addProgress(cost, progress))
     for (const { bytes, image, like, only } of images) {
@@ -97,6 +98,7 @@ export class Downloads {
         sources: holders,
         bytesPerSecond,
         isUrgent,
+        land,
         lane,
         purpose,
         onWait,

@@ -19,7 +19,7 @@ import { Runner } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { Quota } from '../../../base/config/quota.ts'
-import { type Disks, type ImagesByOwner, lookUpDisks } from '../../../drivers/disks.ts'
+import { type Disks, type ImagesByOwner, lookUpDisks, type StoreAccess } from '../../../drivers/disks.ts'
 import type { HostFacts } from '../../../observation/history/host-facts.ts'
 import { peersOfSite } from '../../../state/mesh.ts'
 import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
@@ -167,6 +167,7 @@ export class Retention {
       discard: (images) => this.discard(images),
       freeSpace: (done) => garbage.freeSpace(done),
       imagesByOwner: (isOwn) => this.#imagesByOwner(isOwn),
+      sourcesOf: (image) => this.#sourcesOf(image),
       incomplete: this.incomplete,
     })
   }
@@ -291,6 +292,12 @@ export class Retention {
       ...ofNoVm.flatMap(({ images = [] }) => images),
     ]
     return { own: [...imagesOfVms(isOwn)], others }
+  }
+
+  #sourcesOf(image: ImageId): ReturnType<StoreAccess['sourcesOf']> {
+    const points = this.#sources().points()
+    const vms = points.flatMap(({ disks, vm }) => (disks.some((disk) => disk.image === image) ? vm : []))
+    return { vms, named: this.#namedImages() }
   }
 
   /** Returns the images that have a name in the site's catalog. */

@@ -298,6 +298,9 @@ export class Inbound {
     // The download waits for a traffic budget without reporting it, because the source runs the job and knows the
     // budgets too.
     const onWait = this.#scope === 'mesh' ? () => {} : undefined
+    const { disks, poolOf } = this.#deps.drivers
+    const landings = this.#scope === 'site' ? disks.landings?.(poolOf(this.destination.vm)) : undefined
+    const release = (): void => landings?.release()
     let checkedBytes = 0
     this.#pull = this.#deps.pull(
       {
@@ -307,19 +310,21 @@ export class Inbound {
         onWait,
         isUrgent: isDown(this.destination),
         purpose: 'moves',
+        land: landings?.land,
       },
       (cost) => {
         // `dedupBytes` rises when the manifest of another image has arrived.
         if (cost.dedupBytes > checkedBytes) {
-          if (this.destination.phase !== 'dropped')
-            this.#deps.drivers.disks.foresee?.(this.destination.vm, images)
+          if (this.destination.phase !== 'dropped') disks.foresee?.(this.destination.vm, images)
           this.#checkRoom(images, (checkedBytes = cost.dedupBytes))
         }
         this.feed({ kind: 'pulling', cost })
       },
       (outcome) => {
         // A move that has ended meanwhile needs no disks.
-        if (outcome.ok && this.destination.phase !== 'dropped') return this.#stage(images, outcome.value)
+        if (outcome.ok && this.destination.phase !== 'dropped')
+          return this.#stage(images, outcome.value, release)
+        release()
         this.#pull = undefined
         this.feed(
           outcome.ok ? { kind: 'pulled', cost: outcome.value } : { kind: 'failed', failure: outcome.failure },
@@ -355,11 +360,12 @@ export class Inbound {
    * Writes the downloaded images into disks before this host takes the VM over. The guest still runs at the source, or
    * has written little since the last round.
    */
-  #stage(images: DiskState, cost: Cost): void {
+  #stage(images: DiskState, cost: Cost, ended: () => void): void {
     const { disks } = this.#deps.drivers
     const { vm } = this.destination
     this.#pull = { cancel: () => disks.unstage(vm, () => {}) }
     const staged: Done<void> = (outcome) => {
+      ended()
       this.#pull = undefined
       // Only a full disk fails the move. After any other failure, the disks are made later when they are needed.
       const isFull = !outcome.ok && outcome.failure.code === 'DISK_FULL'

@@ -3,11 +3,13 @@
  *
  * `qemu-img` alone has to read the disks before the peer is back.
  */
+import { globSync, statSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { JobView } from '../../../../node/rpc/views.ts'
 import { checkSnapshots, checkWithQemuImg } from '../exports.ts'
 import type { Guest } from '../guest.ts'
-import { checkAll, createVm, makeRoom, poolOf } from '../guests.ts'
+import { checkAll, createVm, importImage, makeRoom, moveTo, poolOf, removeImage } from '../guests.ts'
 import type { Host } from '../host.ts'
 import { isMerging, perhapsInMerge } from '../merges.ts'
 import { patiently } from '../patience.ts'
@@ -93,7 +95,47 @@ export async function untilNoJobs(world: World): Promise<void> {
     )
 }
 
+/** Returns the bytes in the base files that downloads write directly. The chunk store has a hard link to each. */
+const landedBytes = ({ drives, peer }: Host): number =>
+  globSync([peer.folder, drives.bulk.folder].map((folder) => join(folder, '**/bases/*.writing')))
+    .map((path) => statSync(path, { throwIfNoEntry: false }))
+    .reduce((sum, found) => sum + (found?.nlink === 2 ? 512 * found.blocks : 0), 0)
+
+/** Strikes a host in the middle of a first copy inside the site, which goes straight into a base there. */
+async function crashInFirstCopy(world: World, kept: Guest): Promise<void> {
+  const { dice, harbour, tier } = world
+  const to = dice.pick(harbour.filter(({ plan }) => plan.store !== 'encrypted'))
+  const host = world.partnerOf(to)
+  const mib = 3 * tier.mergeMiB
+  await makeRoom(world, kept)
+  const image = await importImage(world, host, mib)
+  const guest = await createVm(world, { host, image })
+  const mode = dice.pick(['live', 'cold'])
+  const dueBytes = mib * 1024 ** 2 * (0.1 + dice() / 2)
+  const kind = dice.pick(['peer', 'power', 'power', 'power'] as const)
+  const victim = dice.pick([to, to, to, host])
+  // The limit makes the copy last four seconds.
+  await world.type(
+    `vm move ${guest.id} --to ${to.name} --mode ${mode} --bwlimit ${2 * mib}Mbit --yes --detach`,
+    host,
+  )
+  await patiently(`a base to grow at ${to.name}`, () => landedBytes(to) > dueBytes)
+  world.note(`the lab strikes ${victim.name}: ${kind}`)
+  await STRIKES[kind](victim)
+  await world.reunite()
+  await untilNoJobs(world)
+  await checkAll(world, `after a crash (${kind}) in a first copy`)
+  if (guest.host !== to) await moveTo(world, guest, to, mode)
+  // Whatever the store refers to in the interrupted file has to survive the next cut too.
+  await strike(world, guest, 'power')
+  await checkWithQemuImg(world, guest)
+  await world.reunite()
+  await checkAll(world, 'after a power cut that follows a first copy')
+  await removeImage(world, image)
+}
+
 export const CRASH_STEPS: Steps = {
+  'crash-in-first-copy': { cards: 2, run: crashInFirstCopy },
   'kill-peer': crash('peer', 2),
   'kill-guest': crash('guest', 1),
   'kill-all': crash('all', 1),

@@ -68,6 +68,8 @@ export class HeldHost {
   lists!: BlockLists
   /** Images that stay although no disk needs them. */
   readonly kept = new Set<string>()
+  /** The VMs that are meant to stay off. */
+  readonly off = new Set<string>()
   /** By VM, the pool of its spec. */
   readonly wishes = new Map<string, string>()
   disks!: QemuDisks
@@ -102,7 +104,10 @@ export class HeldHost {
       lists: host.lists,
       runningGuest,
     })
-    host.disks.followPools((vm) => host.wishes.get(vm))
+    host.disks.follow(
+      (vm) => host.wishes.get(vm),
+      (vm) => host.off.has(vm),
+    )
     host.#upkeep.follow({
       mark: (done) => markChunks(manifests, done),
       discard: (images) => host.discard(images),
@@ -111,6 +116,10 @@ export class HeldHost {
           .collect()
           .catch(() => (host.hasGarbage = true))
           .then(() => done()),
+      sourcesOf: (image) => ({
+        vms: [host.#owners.get(image) ?? []].flat(),
+        named: [...host.kept].filter((each) => !host.#owners.has(each)),
+      }),
       imagesByOwner: (isOwn) => {
         const imagesOf = (side: boolean): string[] =>
           [...host.kept].filter((image) => isOwn(host.#owners.get(image) ?? '') === side)

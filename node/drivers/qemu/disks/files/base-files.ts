@@ -11,6 +11,9 @@
  * disk uses that file before `open`. Without this peer the process ends, and the next start of the peer deletes its
  * file.
  *
+ * An image that comes from this site is written by this peer instead, chunk by chunk as it arrives (`land`,
+ * base-landing.ts), and `open` completes that file.
+ *
  * Guests that read from the process switch to the file when it exists (served-disks.ts). While no process serves them,
  * their reads wait. If the process ends after the file is complete, this peer serves the guests that have not switched
  * (base-server.ts).
@@ -42,6 +45,7 @@ import { isListening } from '../../../common/sockets.ts'
 import { idle } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
 import type { HeldBases } from '../merging/held-bases.ts'
+import { BaseLanding } from './base-landing.ts'
 import { type BaseProcess, type Launch, launchBase, missedSegment } from './base-launch.ts'
 
 /** The interval between checks that the process that writes a disk's base file still serves its image. */
@@ -79,6 +83,8 @@ export class BaseFiles {
    * undefined if no process was started after all.
    */
   readonly #ahead = new Map<ImageId, Promise<BaseProcess | undefined>>()
+  /** The files that take the chunks of downloads. A promise yields undefined if no file was begun after all. */
+  readonly #landings = new Map<ImageId, Promise<BaseLanding | undefined>>()
   /** The processes that this peer has started for incomplete images. */
   readonly #fed = new Map<ImageId, BaseProcess>()
 
@@ -125,36 +131,62 @@ export class BaseFiles {
 
   /** Begins the file of an image that is not complete yet, if there is plenty of room. Call `open` or `delete` later. It never fails. */
   writeAhead(manifest: Manifest): void {
-    const { image } = manifest
-    if (this.#opening.has(image) || this.#ahead.has(image)) return
     const start = async (): Promise<BaseProcess | undefined> => {
-      const bytes = dataBytesOf(manifest)
-      const isBegun = (await this.#partials(image)).length > 0 || (await exists(this.path(image)))
-      if (isBegun || bytes <= this.#held.sizes.smallBaseBytes) return undefined
       // The base file needs twice its size in spare space, because the image's chunks that are still being fetched may
       // take as much as the file.
-      if ((await spareBytes(this.#folder)) < (2 + BESIDE_SHARE) * bytes) return undefined
+      if (!(await this.#mayBegin(manifest, 2))) return undefined
       const writer = await this.#launch(manifest, { isAhead: true })
       await writer.started()
       return writer
     }
-    this.#ahead.set(
-      image,
-      start().catch(() => undefined),
-    )
+    if (!this.#isBusy(manifest.image))
+      this.#ahead.set(
+        manifest.image,
+        start().catch(() => undefined),
+      )
   }
 
-  #takeAhead(image: ImageId): Promise<BaseProcess | undefined> {
-    const ahead = this.#ahead.get(image)
-    this.#ahead.delete(image)
-    return ahead ?? Promise.resolve(undefined)
+  /** Begins a file that takes the chunks of an image's download, if it can. Call `open` or `endLanding` later. It never fails. */
+  async land(manifest: Manifest): Promise<BaseLanding | undefined> {
+    const { image } = manifest
+    if (this.#isBusy(image) || !this.#held.isInPlace || this.isIncomplete(image)) return undefined
+    const begin = async (): Promise<BaseLanding | undefined> =>
+      (await this.#mayBegin(manifest, 1))
+        ? BaseLanding.open(manifest, this.#newPartial(image), this.#held)
+        : undefined
+    const landing = begin().catch(() => undefined)
+    this.#landings.set(image, landing)
+    if ((await landing) === undefined && this.#landings.get(image) === landing) this.#landings.delete(image)
+    return landing
+  }
+
+  /** Deletes a file that `land` has begun, unless `open` or `delete` has taken it. */
+  async endLanding(image: ImageId, landing: BaseLanding): Promise<void> {
+    if (!landing.isOpen) return
+    this.#landings.delete(image)
+    await landing.close()
+  }
+
+  #isBusy(image: ImageId): boolean {
+    return this.#opening.has(image) || this.#ahead.has(image) || this.#landings.has(image)
+  }
+
+  /** @param copies The number of times that the image's data will lie on this file system. */
+  async #mayBegin(manifest: Manifest, copies: number): Promise<boolean> {
+    const bytes = dataBytesOf(manifest)
+    const isBegun =
+      (await this.#partials(manifest.image)).length > 0 || (await exists(this.path(manifest.image)))
+    if (isBegun || bytes <= this.#held.sizes.smallBaseBytes) return false
+    return (await spareBytes(this.#folder)) >= (copies + BESIDE_SHARE) * bytes
   }
 
   async #open(image: ImageId, needsRoom: boolean, onProgress: OnProgress): Promise<string | undefined> {
-    const ahead = await this.#takeAhead(image)
+    const ahead = await take(this.#ahead, image)
     // A writer process that was started before its image was complete is ended if it fails. Its replacement, started
     // below, finds out whether the image is at fault.
     await ahead?.serve().catch(() => this.#deletePartials(image))
+    // The same holds for a file that has taken a download.
+    await (await take(this.#landings, image))?.finish(this.path(image), onProgress).catch(() => {})
     if (await exists(this.path(image))) return undefined
     if (!(await this.#isUsable(image))) {
       // The file is checked again, because its writer process may just have finished it.
@@ -268,8 +300,9 @@ export class BaseFiles {
   }
 
   async delete(image: ImageId): Promise<void> {
-    const ahead = await this.#takeAhead(image)
+    const ahead = await take(this.#ahead, image)
     ahead?.kill()
+    await (await take(this.#landings, image))?.close()
     this.#fed.delete(image)
     // A writer process ends when its partial file is gone. The final name is deleted afterwards, because the process
     // may have renamed the file meanwhile.
@@ -351,4 +384,10 @@ export class BaseFiles {
       isServed: () => this.#isServed(image),
     })
   }
+}
+
+function take<T>(begun: Map<ImageId, Promise<T | undefined>>, image: ImageId): Promise<T | undefined> {
+  const taken = begun.get(image)
+  begun.delete(image)
+  return taken ?? Promise.resolve(undefined)
 }

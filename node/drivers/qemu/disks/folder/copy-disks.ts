@@ -33,7 +33,7 @@ export async function makeCopy(
   { fill, origin, state }: NewCopy,
 ): Promise<void> {
   try {
-    await here.stage(name, state, undefined)
+    await here.stage(name, state)
     const folder = here.staged.folder(name)
     const disks = here.staged.find(name, state) ?? []
     await here.completeBases(name, imagesOf(disks))

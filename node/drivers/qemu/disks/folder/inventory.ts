@@ -115,6 +115,7 @@ export class Inventory {
       stores,
       work: this.work,
       bases: () => this.usedBases().filter((image) => !this.bases.isIncomplete(image)),
+      relatedBases: (name, image) => this.#relatedBases(name, image),
       openBase: (image, vm) => this.openBase(vm, image),
       // No base (backing) file is written in advance for an incoming move while a disks.json is unreadable. Bases are
       // not deleted then, so a cancelled move would leave the writer process behind.
@@ -287,9 +288,21 @@ export class Inventory {
     return [...bases, ...this.staged.bases(), ...[...this.#expected].flat()]
   }
 
-  /** Whether this folder has the VM's disks, its synchronous copy or a kept copy. The names of copies begin with the VM's id. */
+  /**
+   * Returns the bases on which new disks with this image may start. A guest's QEMU can read all of its base, so these
+   * are only named images, and the bases of the VM itself and of the VMs from which the image was taken.
+   */
+  #relatedBases(name: string, image: ImageId): ImageId[] {
+    const { named = [], vms = [] } = this.held.sourcesOf(image) ?? {}
+    const related = new Set([vmOf(name), ...vms])
+    const sets = KINDS.flatMap((kind) => [...this[kind]]).filter(([each]) => related.has(vmOf(each)))
+    const bases = sets.flatMap(([, disks]) => disks.flatMap((disk) => baseOf(disk) ?? []))
+    return [...bases, ...this.staged.bases(name), ...named]
+  }
+
+  /** Whether this folder has the VM's disks, its synchronous copy or a kept copy. */
   hasAnyOf(vm: VmId): boolean {
-    return KINDS.some((kind) => this[kind].keys().some((name) => name.split('.')[0] === vm))
+    return KINDS.some((kind) => this[kind].keys().some((name) => vmOf(name) === vm))
   }
 
   neededImages(): ImageId[] {
@@ -300,6 +313,9 @@ export class Inventory {
     return KINDS.flatMap((kind) => [...this[kind].values()].flat())
   }
 }
+
+/** Returns the VM of a set of disks. The name of a copy begins with the VM's id, which has no dot. */
+export const vmOf = (name: string): VmId => name.split('.')[0] as VmId
 
 /**
  * Runs a merge step with exclusive use of a running guest's disks, if there is a guest. A move or shutdown that is

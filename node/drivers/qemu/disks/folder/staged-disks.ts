@@ -1,5 +1,5 @@
 /**
- * Stages the disks of VMs that still run on another host. A move brings their images here in rounds, and after each
+ * Stages the disks of VMs that are restored or cloned, or still run on another host. A move brings their images here in rounds, and after each
  * round the disks are made equal to the newest images, so that little is left to write when the guest is off:
  *
  *   (none) ──stage(A)──▶ an overlay on a base of this host, with the chunks in which A differs from it
@@ -7,7 +7,7 @@
  *                           │ └─stage(B): the chunks in which B differs from A
  *                           └──prepare(B): renamed, these are the disks of the VM (../disks.ts)
  *
- * A staged disk reuses the base of other disks on this host, if the image differs little from that base. Otherwise the
+ * A staged disk reuses the base of related disks on this host, if the image differs little from that base. Otherwise the
  * image gets its own base file, which is begun while the image is fetched (`foresee`), from the chunks that this host
  * has.
  *
@@ -92,6 +92,13 @@ type Staged = {
   readonly inTurn: Ports['inTurn']
 }
 
+/** How much may be written into an overlay. A disk that differs more from every base gets a base of its own. */
+export type Allowance = {
+  readonly bytesMax?: number | undefined
+  /** Is asked while an overlay is written. The staging fails with CANCELLED once it returns false. */
+  readonly mayWrite?: (leftBytes: number) => boolean
+}
+
 type Ports = {
   /** The folder that contains the VMs' disks. */
   readonly folder: string
@@ -99,6 +106,8 @@ type Ports = {
   readonly work: WorkInProgress
   /** Returns the images that disks of this host are based on. */
   readonly bases: () => readonly ImageId[]
+  /** Returns those of the bases that the VM may read, when its disk is to have this image. */
+  readonly relatedBases: (vm: VmId, image: ImageId) => readonly ImageId[]
   /**
    * Resolves when the image's base (backing) file can be read, with the socket that serves it until the file is
    * complete.
@@ -155,11 +164,11 @@ export class StagedDisks {
    * Makes a VM's staged disks equal to the images `sources`.
    * @throws GodwitError DISK_FULL before writing data for which there is no space.
    */
-  async stage(vm: VmId, sources: DiskState, bytesMax = DIFFERENCE_BYTES_MAX): Promise<void> {
+  async stage(vm: VmId, sources: DiskState, allowance: Allowance = {}): Promise<void> {
     if (this.#vms.get(vm)?.ended.signal.aborted === true) await this.drop(vm)
     const staged = this.#stagedOf(vm)
     try {
-      await staged.inTurn(() => this.#stage(vm, staged, sources, bytesMax))
+      await staged.inTurn(() => this.#stage(vm, staged, sources, allowance))
     } catch (error) {
       await this.drop(vm)
       throw error
@@ -177,7 +186,7 @@ export class StagedDisks {
         const isKnown = staged.disks[index] !== undefined || staged.foreseen.has(image)
         if (isKnown || !this.#ports.stores.manifests.has(image)) continue
         const manifest = await manifestOf(image, this.#ports.stores)
-        const near = await this.#nearest(manifest, DIFFERENCE_BYTES_MAX)
+        const near = await this.#nearest(vm, manifest, DIFFERENCE_BYTES_MAX)
         if (near !== undefined || staged.ended.signal.aborted) continue
         staged.foreseen.add(image)
         this.#ports.writeAhead(manifest)
@@ -208,7 +217,7 @@ export class StagedDisks {
   async drop(vm: VmId): Promise<void> {
     const staged = this.#vms.get(vm)
     if (staged === undefined) return
-    staged.ended.abort(new GodwitError({ code: 'CANCELLED', what: `the disks of ${vm}` }))
+    staged.ended.abort(cancelled(vm))
     await staged.inTurn(async () => {})
     await this.#ports.inTurn(async () => {
       // Meanwhile another call may have dropped these disks, and a third call may have staged new disks.
@@ -220,7 +229,8 @@ export class StagedDisks {
     })
   }
 
-  async #stage(vm: VmId, staged: Staged, sources: DiskState, bytesMax: number): Promise<void> {
+  async #stage(vm: VmId, staged: Staged, sources: DiskState, allowance: Allowance): Promise<void> {
+    const { bytesMax = DIFFERENCE_BYTES_MAX, mayWrite } = allowance
     await mkdir(this.folder(vm), { recursive: true, mode: 0o700 })
     for (const [index, { image, bytes }] of sources.entries()) {
       const manifest = await manifestOf(image, this.#ports.stores)
@@ -231,7 +241,7 @@ export class StagedDisks {
       let changed: readonly number[] | undefined =
         known && (await differenceOf(known, manifest, chunksIn(bytesMax, manifest)).catch(() => undefined))
       if (changed === undefined) {
-        const near = await this.#nearest(manifest, bytesMax)
+        const near = await this.#nearest(vm, manifest, bytesMax)
         const path = join(this.folder(vm), `disk${index}.qcow2`)
         changed = await this.#ports.inTurn(async () => {
           // The chosen base may be gone, if its last disk was deleted meanwhile.
@@ -247,20 +257,24 @@ export class StagedDisks {
         await this.#ports.openBase((staged.disks[index] as StagedDisk).base, vm)
       }
       const { signal } = staged.ended
-      await this.#ports.work.track(vm, 'writing', (onProgress) =>
-        this.#write(vm, staged.disks[index] as StagedDisk, manifest, changed, { onProgress, signal }),
-      )
+      await this.#ports.work.track(vm, 'writing', (report) => {
+        const onProgress: OnProgress = (done, total) => {
+          if (mayWrite?.(total - done) === false) staged.ended.abort(cancelled(vm))
+          report(done, total)
+        }
+        return this.#write(vm, staged.disks[index] as StagedDisk, manifest, changed, { onProgress, signal })
+      })
     }
     if (staged.foreseen.size > 0) await this.#ports.inTurn(() => this.#forgetForeseen(staged))
   }
 
   /**
-   * Returns the base (backing file) in use on this host from which the image differs least, with the chunks that
-   * differ.
+   * Returns the related base (backing file) from which the image differs least, with the chunks that differ.
    */
-  async #nearest(manifest: Manifest, bytesMax: number): Promise<Difference | undefined> {
-    const candidates = [...new Set(this.#ports.bases())]
-    if (candidates.includes(manifest.image)) return { base: manifest.image, changed: [] }
+  async #nearest(vm: VmId, manifest: Manifest, bytesMax: number): Promise<Difference | undefined> {
+    const inUse = new Set(this.#ports.bases())
+    if (inUse.has(manifest.image)) return { base: manifest.image, changed: [] }
+    const candidates = [...inUse.intersection(new Set(this.#ports.relatedBases(vm, manifest.image)))]
     const spare = await spareBytes(this.#ports.folder)
     // If there is no space for another backing file, the image may differ from an existing backing file by any amount
     // that fits on the disk.
@@ -299,5 +313,8 @@ export class StagedDisks {
     disk.content = manifest
   }
 }
+
+const cancelled = (vm: VmId): GodwitError =>
+  new GodwitError({ code: 'CANCELLED', what: `the disks of ${vm}` })
 
 const chunksIn = (bytes: number, { chunkBytes }: Manifest): number => Math.floor(bytes / chunkBytes)

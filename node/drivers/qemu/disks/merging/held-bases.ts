@@ -87,6 +87,10 @@ export class HeldBases {
     return this.#access?.incomplete
   }
 
+  sourcesOf(image: ImageId): ReturnType<StoreAccess['sourcesOf']> | undefined {
+    return this.#access?.sourcesOf(image)
+  }
+
   /** Whether the data that guests have written may be merged into the base files of their disks. */
   get isOn(): boolean {
     return this.#access !== undefined && this.stores.chunks.mayLink()
@@ -299,7 +303,7 @@ function* inBatches(indexes: readonly number[], count: number): Generator<number
 }
 
 /** Yields the indexes of an image's non-zero chunks in batches. */
-async function* batchesOf(manifest: Manifest): AsyncGenerator<number[]> {
+export async function* batchesOf(manifest: Manifest): AsyncGenerator<number[]> {
   const count = chunkCount(manifest)
   for (let index = nextContent(manifest, 0); index < count;) {
     const batch: number[] = []

@@ -1,0 +1,35 @@
+/** A download inside a site asks for raw chunks only where they arrive sooner. */
+import test from 'ava'
+import { FrameChoice } from '../../../migration/swarm/frame-choice.ts'
+
+const CHUNK = 256 * 1024
+/** The source compresses 150 MB in a second, to 0.4 of their size, and sends 500 MB without compression. */
+const CPU_BYTES_PER_MS = { compressed: 150_000, raw: 500_000 }
+
+/** Returns the share of a minute in which chunks were raw. */
+function rawShare(linkMbit: number): number {
+  const choice = new FrameChoice()
+  let rawMs = 0
+  for (let nowMs = 0; nowMs < 60_000;) {
+    const wireBytes = choice.isRaw ? CHUNK : 0.4 * CHUNK
+    const tookMs = Math.max(
+      wireBytes / (linkMbit * 125),
+      CHUNK / CPU_BYTES_PER_MS[choice.isRaw ? 'raw' : 'compressed'],
+    )
+    if (choice.isRaw) rawMs += tookMs
+    choice.received((nowMs += tookMs), wireBytes, CHUNK)
+  }
+  return rawMs / 60_000
+}
+
+test('a slow link never gets raw chunks', (t) => {
+  t.deepEqual([2, 20, 100].map(rawShare), [0, 0, 0])
+})
+
+test('a link that compression outruns gets raw chunks only for trials', (t) => {
+  t.true(rawShare(1_000) < 0.08)
+})
+
+test('a link that outruns compression gets raw chunks', (t) => {
+  t.true(rawShare(10_000) > 0.9)
+})
