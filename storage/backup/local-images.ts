@@ -2,7 +2,7 @@
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { toPromise } from '../images/answer-promise.ts'
-import type { ManifestDraft, StoredPatch } from '../images/chunk-store.ts'
+import type { FrameForm, ManifestDraft, StoredPatch } from '../images/chunk-store.ts'
 import type { Hold } from '../images/chunks-in-use.ts'
 import { dataBytesOf, groupOf, isZeroGroup, type Manifest } from '../images/manifest.ts'
 import type { DiskSize } from '../images/merkle.ts'
@@ -13,7 +13,9 @@ export type LocalImages = {
   sizeOf(image: ImageId): Promise<DiskSize & { readonly dataBytes: number }>
   /** Returns the chunk hashes in one group of the image's manifest, or `undefined` if the whole group is zeros. */
   group(image: ImageId, number: number): Promise<Buffer | undefined>
-  read(id: ChunkId): Promise<Uint8Array>
+  read(id: ChunkId, form?: FrameForm): Promise<Uint8Array>
+  /** Returns what each chunk takes as a compressed frame, which may be an estimate. */
+  sizes(ids: readonly ChunkId[]): Promise<number[]>
   /** Returns the stored patch for each pair of chunks, as `ChunkStore.patches` does. */
   patches(pairs: readonly (readonly [ChunkId, ChunkId])[]): Promise<(StoredPatch | undefined)[]>
   has(ids: readonly ChunkId[]): Promise<boolean[]>
@@ -62,7 +64,8 @@ export function localImages({ chunks, manifests }: Stores, ended?: AbortSignal):
       const manifest = await manifestOf(image)
       return isZeroGroup(manifest.hashes.tops, number) ? undefined : groupOf(manifest, number)
     },
-    read: (id) => toPromise((done) => chunks.read(id, done)),
+    read: (id, form) => toPromise((done) => chunks.read(id, done, form)),
+    sizes: (ids) => toPromise((done) => chunks.sizes(ids, done)),
     patches: async (pairs) => (chunks.patches ? toPromise((done) => chunks.patches?.(pairs, done)) : []),
     has: (ids) => toPromise((done) => chunks.has(ids, done)),
     write: (id, frame, chunkBytes) => toPromise((done) => chunks.write(id, frame, chunkBytes, done)),

@@ -28,6 +28,8 @@ const FRAME_BYTES_MIN = 4_096
 
 /** A chunk that the repository lacks. `base` is the index row of the chunk against which it may be patched. */
 type NewChunk = { readonly id: Buffer; readonly base: number | undefined }
+/** A new chunk, with the index row and the id of the chunk against which it may be patched. */
+type Based = { readonly id: Buffer; readonly row: number; readonly base: Buffer }
 /** A blob to be written. If `base` is set, the frame is a patch against the chunk with that id. */
 export type NewBlob = { readonly id: Buffer; readonly frame: Uint8Array; readonly base?: Buffer }
 
@@ -82,12 +84,11 @@ export async function blobsFor(
     if (patch && pays(reader, row, patch.frame, patch.wholeBytes))
       ready.set(id, { id, frame: patch.frame, base })
   }
-  const made = await makeBlobs(
-    reader,
-    local,
-    chunks.filter(({ id }) => !ready.has(id)),
+  const unstored = based.filter(({ id }) => !ready.has(id))
+  for (const blob of await makePatches(reader, local, unstored)) ready.set(blob.id, blob)
+  return Promise.all(
+    chunks.map(async ({ id }) => ready.get(id) ?? { id, frame: await local.read(id.toString('hex')) }),
   )
-  return chunks.map(({ id }) => ready.get(id) ?? (made.shift() as NewBlob))
 }
 
 /**
@@ -99,31 +100,29 @@ function pays({ index }: Reader, row: number, patch: Uint8Array, wholeBytes: num
   return earlier.reduce((sum, { length }) => sum + length, patch.length) < wholeBytes
 }
 
-/** Reads chunks from this peer's store, and turns each into a patch if the patch is worth storing. */
-async function makeBlobs(
-  reader: Reader,
-  local: LocalImages,
-  chunks: readonly NewChunk[],
-): Promise<NewBlob[]> {
-  const { index } = reader
-  const blobs: NewBlob[] = await Promise.all(
-    chunks.map(async ({ id }) => ({ id, frame: await local.read(id.toString('hex')) })),
-  )
-  const wanted = chunks.flatMap(({ base }, at) => {
-    const blob = blobs[at] as NewBlob
-    return base !== undefined && blob.frame.length >= FRAME_BYTES_MIN ? [{ ...blob, at, row: base }] : []
-  })
+/**
+ * Makes those patches of the chunks that are worth storing. The chunks and their bases are only compared, so the store
+ * need not compress them first.
+ */
+async function makePatches(reader: Reader, local: LocalImages, chunks: readonly Based[]): Promise<NewBlob[]> {
+  if (chunks.length === 0) return []
+  const sizes = await local.sizes(chunks.map(({ id }) => id.toString('hex')))
+  const wanted = chunks
+    .map((chunk, at) => ({ ...chunk, wholeBytes: sizes[at] ?? 0 }))
+    .filter(({ wholeBytes }) => wholeBytes >= FRAME_BYTES_MIN)
   const bases = await readBases(reader, local, new Set(wanted.map(({ row }) => row)))
   const tried = wanted.filter(({ row }) => bases.has(row))
-  if (tried.length === 0) return blobs
-  const { chains, transfer } = movable(tried.map(({ frame, row }) => [...(bases.get(row) as Chain), frame]))
+  if (tried.length === 0) return []
+  const chainOf = async ({ id, row }: Based): Promise<Chain> => [
+    ...(bases.get(row) as Chain),
+    await local.read(id.toString('hex'), 'any'),
+  ]
+  const { chains, transfer } = movable(await Promise.all(tried.map(chainOf)))
   const patches = await inWorker('patch', chains, transfer)
-  for (const [each, { at, frame, id, row }] of tried.entries()) {
-    const patch = patches[each]
-    if (patch && pays(reader, row, patch, frame.length))
-      blobs[at] = { id, frame: patch, base: index.blobs.at(row).id }
-  }
-  return blobs
+  return tried.flatMap(({ base, id, row, wholeBytes }, at) => {
+    const frame = patches[at]
+    return frame && pays(reader, row, frame, wholeBytes) ? { id, frame, base } : []
+  })
 }
 
 /** Reads the base chunks of `rows`, and leaves out damaged bases. It prefers this peer's store, which saves a download. */
@@ -135,7 +134,7 @@ async function readBases(
   const bases = new Map<number, Chain>()
   await Promise.all(
     [...rows].map((row) =>
-      local.read(reader.index.blobs.at(row).id.toString('hex')).then(
+      local.read(reader.index.blobs.at(row).id.toString('hex'), 'any').then(
         (frame) => bases.set(row, [frame]),
         () => {},
       ),

@@ -31,6 +31,11 @@ export type ChunkStore = {
    */
   read(id: ChunkId, done: Done<Uint8Array>, form?: FrameForm): void
   /**
+   * Returns a chunk's content, verified against its id, with less work than unpacking the result of `read`. Answers with
+   * undefined for a missing or damaged chunk, which only `read` tells apart and records.
+   */
+  content?(id: ChunkId, done: Done<Uint8Array | undefined>): void
+  /**
    * Verifies and stores a frame whose content has `chunkBytes` bytes. It calls `done` once a crash of this process
    * cannot lose the chunk. A power cut still can, until `sync`. A borrowed buffer (protocols/buffers.ts) may be reused
    * after `done`. If the content does not match `id`, it stores nothing and fails with CHUNK_CORRUPT. `like` has the

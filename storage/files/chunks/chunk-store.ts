@@ -300,6 +300,10 @@ class SegmentedChunkStore implements FileChunkStore {
     })
   }
 
+  content(id: ChunkId, done: Done<Uint8Array | undefined>): void {
+    this.#answer(done, async () => ok(await this.chains.contentOf(id)))
+  }
+
   baseOf(like: ChunkId, done: Done<NewBase | undefined>): void {
     // A read error only means that there is no base chunk to patch against, because the base may be on a failing disk.
     this.#answer(done, async () =>

@@ -134,6 +134,9 @@ export async function contentOf(
   standIn?: ExportOptions['standIn'],
 ): Promise<Uint8Array> {
   try {
+    const sound =
+      chunks.content && (await toPromise<Uint8Array | undefined>((done) => chunks.content?.(id, done)))
+    if (sound?.length === chunkLength(manifest, index)) return sound
     const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done, 'any'))
     const content = await unpack(id, frame, chunkLength(manifest, index))
     giveBack(frame)
