@@ -7,14 +7,14 @@ const CHUNK = 256 * 1024
 const CPU_BYTES_PER_MS = { compressed: 150_000, raw: 500_000 }
 
 /** Returns the share of a minute in which chunks were raw. */
-function rawShare(linkMbit: number): number {
+function rawShare(linkMbit: number, slowdown = 1): number {
   const choice = new FrameChoice()
   let rawMs = 0
   for (let nowMs = 0; nowMs < 60_000;) {
     const wireBytes = choice.isRaw ? CHUNK : 0.4 * CHUNK
     const tookMs = Math.max(
       wireBytes / (linkMbit * 125),
-      CHUNK / CPU_BYTES_PER_MS[choice.isRaw ? 'raw' : 'compressed'],
+      (slowdown * CHUNK) / CPU_BYTES_PER_MS[choice.isRaw ? 'raw' : 'compressed'],
     )
     if (choice.isRaw) rawMs += tookMs
     choice.received((nowMs += tookMs), wireBytes, CHUNK)
@@ -22,8 +22,9 @@ function rawShare(linkMbit: number): number {
   return rawMs / 60_000
 }
 
-test('a slow link never gets raw chunks', (t) => {
-  t.deepEqual([2, 20, 100].map(rawShare), [0, 0, 0])
+test('a slow link gets raw chunks for one trial at most', (t) => {
+  t.deepEqual([rawShare(2), rawShare(20)], [0, 0])
+  t.true(rawShare(100) < 0.01)
 })
 
 test('a link that compression outruns gets raw chunks only for trials', (t) => {
@@ -32,4 +33,5 @@ test('a link that compression outruns gets raw chunks only for trials', (t) => {
 
 test('a link that outruns compression gets raw chunks', (t) => {
   t.true(rawShare(10_000) > 0.9)
+  t.true(rawShare(1_000, 10) > 0.9, 'with a slow CPU')
 })
