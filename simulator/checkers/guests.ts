@@ -23,6 +23,7 @@ export class Guests {
    * counter that a simulated guest keeps incrementing.
    */
   readonly #restores = new Set<string>()
+  readonly #restoresWhileOff = new Set<string>()
   #nextCountMs = 0
 
   /**
@@ -64,6 +65,7 @@ export class Guests {
    * @throws Violation
    */
   count(): void {
+    this.#noteRestoresWhileOff()
     for (const { host, vm } of this.running()) {
       const { disks, node, pairing } = this.#cluster.host(host)
       const origin = disks.originOf(vm)
@@ -73,6 +75,17 @@ export class Guests {
       if (isForced || !pairing.promoted.has(origin)) this.forget(vm)
     }
     this.#counting.check(this.running().filter(({ vm }) => !this.#isAnew(vm)))
+  }
+
+  /** A VM that is restored while it is off may move before it runs, and its disks then show no trace of the restore. */
+  #noteRestoresWhileOff(): void {
+    for (const { disks, node, pairing } of this.#cluster.hosts)
+      for (const { vm, wanted } of node?.context.vms.grants() ?? []) {
+        const origin = wanted === 'stopped' ? disks.originOf(vm) : undefined
+        if (origin === undefined || this.#restores.has(origin) || pairing.promoted.has(origin)) continue
+        if (!this.#restoresWhileOff.has(origin)) this.forget(vm)
+        this.#restoresWhileOff.add(origin)
+      }
   }
 
   /** Allows the next value of the guest's counter to be lower than its last value. */

@@ -38,7 +38,10 @@ for (const isPlain of [false, true])
       const first = await saved(repository, host, await pointOf(host, words, 1))
       const changed = words.with(7, 'secret')
       const read: string[] = []
-      const chunks = { read: (id: string, done: never) => (read.push(id), host.chunks.read(id, done)) }
+      const chunks = {
+        read: (id: string, done: never) => (read.push(id), host.chunks.read(id, done)),
+        sizes: host.chunks.sizes.bind(host.chunks),
+      }
       const second = await saved(repository, { ...host, chunks } as Host, await pointOf(host, changed, 2))
       t.is(read.length, 1)
       t.true(second.addedBytes < first.addedBytes / 15, `${second.addedBytes} of ${first.addedBytes}`)

@@ -9,7 +9,8 @@ import { folderOf } from '../../../../storage/folder.ts'
 import { applied, HeldHost, KIB, MIB } from '../held-host.ts'
 import { vmNumber } from '../machines.ts'
 
-const [SOURCE, OTHER] = [vmNumber(1), vmNumber(2)]
+const SOURCE = vmNumber(1)
+const OTHER = vmNumber(2)
 const ORIGIN = '01JD0000000000000000000RE1'
 const FIRST = noise(8 * MIB, 1)
 const WRITES = [{ at: MIB, bytes: 64 * KIB, seed: 2 }]
