@@ -45,7 +45,7 @@ import { isListening } from '../../../common/sockets.ts'
 import { idle } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
 import type { HeldBases } from '../merging/held-bases.ts'
-import { BaseLanding } from './base-landing.ts'
+import type { BaseLanding } from './base-landing.ts'
 import { type BaseProcess, type Launch, launchBase, missedSegment } from './base-launch.ts'
 
 /** The interval between checks that the process that writes a disk's base file still serves its image. */
@@ -150,10 +150,11 @@ export class BaseFiles {
   async land(manifest: Manifest): Promise<BaseLanding | undefined> {
     const { image } = manifest
     if (this.#isBusy(image) || !this.#held.isInPlace || this.isIncomplete(image)) return undefined
-    const begin = async (): Promise<BaseLanding | undefined> =>
-      (await this.#mayBegin(manifest, 1))
-        ? BaseLanding.open(manifest, this.#newPartial(image), this.#held)
-        : undefined
+    const begin = async (): Promise<BaseLanding | undefined> => {
+      if (!(await this.#mayBegin(manifest, 1))) return undefined
+      const { BaseLanding } = await import('./base-landing.ts')
+      return BaseLanding.open(manifest, this.#newPartial(image), this.#held)
+    }
     const landing = begin().catch(() => undefined)
     this.#landings.set(image, landing)
     if ((await landing) === undefined && this.#landings.get(image) === landing) this.#landings.delete(image)
