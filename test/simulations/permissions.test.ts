@@ -91,6 +91,7 @@ const FROM_ANYWHERE: Questions = {
   'balance.plan': [{}, 'ok'],
   'balance.start': [{ accept: 'none' }, 'STALE'],
   'plan.store': [{ plan: '{}' }, 'FRAME_INVALID'],
+  'changes.wait': [{ limitMs: 0 }, 'ok'],
   'job.show': [{ name: 'none' }, 'NOT_FOUND'],
   'job.cancel': [{ name: 'none', force: true }, 'NOT_FOUND'],
   'raft.health': [{ group: 'site/aa' }, 'ok'],
