@@ -94,7 +94,7 @@ export async function openQemu(
         checkStart(spec, await guests.host.forCheck(spec.arch), guests.devices),
       ),
       capture: disks.capture,
-      follow: ({ of, poolOf }) => disks.follow(poolOf, (vm) => of(vm)?.wanted === 'stopped'),
+      follow: (granted) => disks.follow(granted.poolOf, (vm) => granted.of(vm)?.wanted === 'stopped'),
       workOn: (vm) => guests.work.of(vm),
       plug: (vm, plugs, done) =>
         answer(

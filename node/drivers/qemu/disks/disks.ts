@@ -109,7 +109,7 @@ export type QemuDisks = Disks<DiskFile> & {
 export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   const folders = new DiskFolders(options)
   await folders.load()
-  let staysOff = (_: VmId): boolean => false
+  let staysOff: (vm: VmId) => boolean = () => false
   const captures = new CaptureTurns()
   const changingPool = turnsByKey<VmId>()
   const background = new Background(folders, settle)

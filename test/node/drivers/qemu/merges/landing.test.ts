@@ -100,9 +100,8 @@ test.serial('chunks that the store had, or got from elsewhere, are copied into t
     toPromise((done) => host.chunks.write(idOf(index), pack(chunkOf(index)), CHUNK, done))
   await store(3)
   const { write } = await begin()
-  await Promise.all(
-    DISTINCT.map((index) => (index === 3 ? undefined : index === 9 ? store(9) : write(index))),
-  )
+  const fetched = DISTINCT.filter((index) => index !== 3 && index !== 9)
+  await Promise.all([store(9), ...fetched.map((index) => write(index))])
   await host.prepare(VM, image)
   t.true(readFileSync(join(bases, `${image}.raw`)).equals(CONTENT))
 })
