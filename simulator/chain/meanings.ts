@@ -13,6 +13,8 @@ export type Args = { readonly rest: readonly string[]; readonly flag: (name: str
 export type Meaning = {
   /** The VMs that the command affects, as a list of names or as a predicate. */
   readonly about: readonly string[] | ((vm: Vm) => boolean)
+  /** Whether the command also affects each VM that appears at its site from a recovery point while it runs. */
+  readonly restores?: boolean
   /** The values that properties of the affected VMs (aspects.ts) must have after the command has succeeded. */
   readonly sets?: Readonly<Record<string, string>>
   /** Matches further properties of the VMs that the command may change. */
@@ -187,6 +189,7 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
   // The command creates the VMs that the mesh lacks, barred until its last step, and changes no other.
   'site restore': () => ({
     about: ({ spec }) => spec.barred?.startsWith('it was restored') === true,
+    restores: true,
     touches: /^(barred|wanted)$/,
   }),
   'site release': () => ({

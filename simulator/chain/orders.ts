@@ -101,6 +101,13 @@ export class Orders {
     if (this.#mayTakeOver.size + this.#mayLeave.size > 0) this.#noteTakeovers()
     const vms = this.#shops.vms()
     if (vms === this.#seen) return
+    // The bar of a restored VM may come and go between two looks.
+    const restored = [...vms.values()].filter(
+      ({ id, record }) => record.origin && this.#seen?.has(id) === false,
+    )
+    for (const { at, end, restores, vms: named } of this.all)
+      if (restores === true && end === 'none')
+        for (const vm of restored) if (vm.site === at.terms.site) named.set(vm.id, vm)
     this.#seen = vms
     for (const vm of vms.values()) this.#known.set(`${vm.id} ${vm.address}`, vm)
     for (const order of this.all) if (order.end === 'none' || order.isLasting === true) this.#resolve(order)
