@@ -12,6 +12,7 @@ import type { Session } from '../session.ts'
 import { mistake, placeOf, readDocuments, type Source } from './documents.ts'
 import type { Entry } from './entry.ts'
 import { ANSWER_MS, isAway, mapAtOnce, type Plan, type Wanted, type World } from './kind.ts'
+import { Wait } from '../waits/wait.ts'
 import { KIND_NAMES, type KindName, kindOf, KINDS } from './kinds.ts'
 import { printEntries } from './report.ts'
 import { errorEnvelope } from '../../endpoints/control/envelope.ts'
@@ -133,6 +134,16 @@ async function readAll(session: Session): Promise<Described[]> {
   return [...all.values()]
 }
 
+/** A peer that starts for the first time knows no site until it has founded or joined its mesh. */
+async function sitesOf(session: Session): Promise<World['sites']> {
+  const wait = new Wait(session, Math.min(session.timeoutMs, ANSWER_MS))
+  do {
+    const sites = await session.get('site.list', {}, ANSWER_MS)
+    if (sites.length > 0) return sites
+  } while (await wait.again())
+  throw wait.timeout('the start of this peer', 'godwit status')
+}
+
 async function worldOf(session: Session, described: readonly Described[], isApply: boolean): Promise<World> {
   const names = new Set(described.map(({ kind, name }) => `${kind} ${name}`))
   const lists = new Map<string, Promise<unknown>>()
@@ -140,7 +151,7 @@ async function worldOf(session: Session, described: readonly Described[], isAppl
   return {
     session,
     isApply,
-    sites: await session.get('site.list', {}, ANSWER_MS),
+    sites: await sitesOf(session),
     seal: isApply ? secretSealer(session) : () => Promise.resolve(undefined),
     declares: (kind, name) => names.has(`${kind} ${name}`),
     list(method) {

@@ -1,5 +1,7 @@
 /** How soon a command returns after what it waits for has happened, against simulated peers. */
 import test from 'ava'
+import type { Node } from '../../../node/compose.ts'
+import { ok } from '../../../protocols/outcome.ts'
 import { Homelab } from '../features/setups/homelab.ts'
 
 /** A command that polls returns up to 250 ms late. */
@@ -53,3 +55,16 @@ test.serial(
     t.true(exchanges.filter(({ method }) => method === 'job.show').length < 280)
   },
 )
+
+test.serial('apply waits for a peer that does not know its site yet', async (t) => {
+  const lab = new Homelab(t, 1, [{ name: 'home', peers: 1 }])
+  await lab.type('image import base /base --format raw')
+  const node = lab.cluster.host('home-1').node as Node
+  const { ask } = node
+  const readyMs = lab.world.nowMs + 2_000
+  const early: Node['ask'] = (method, params, done) =>
+    method === 'site.list' && lab.world.nowMs < readyMs ? done(ok([])) : ask(method, params, done)
+  Object.assign(node, { ask: early })
+  t.regex(await lab.type('apply -f - <<< { vm: web, disks: [{ image: base }] }'), /web/)
+  t.true(lab.world.nowMs >= readyMs)
+})
