@@ -84,7 +84,8 @@ test.serial(
     fill(pool)
     t.regex((await type('vm set web --pool bulk')).err, lacksRoom)
     run(`rm ${pool}/other; sync -f ${pool}`)
-    must(await type('vm set web --pool bulk'))
+    // The host may have reported the pool as full meanwhile, and reports again within seconds.
+    await until('the pool to have room', async () => (await type('vm set web --pool bulk')).code === 0)
     fill(pool)
     const refused = await type('vm restart web --kill')
     t.regex(refused.err, lacksRoom)
