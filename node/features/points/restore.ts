@@ -66,6 +66,7 @@ function* restore(context: Context, job: Job, point: Point): Routine<JobResult> 
   const { epoch, id: vm, name } = restorableVm(context, point)
   const origin = { ...originOf(job.id, point), ...(point.memory && { memory: point.memory }) }
   job.phase('starting')
+  using _replacement = context.points.capturer.noteReplacement(vm, epoch)
   yield* proposePoint(context, job, point, { kind: 'vm-restore', vm, epoch, origin })
   context.vms.resetFailures(vm)
   context.ports.events.record('vm-restored', { vm, name, point: point.snapshot ?? point.id, job: job.id })

@@ -9,7 +9,7 @@
  * reference.
  */
 import type { Clock } from '../../../../protocols/clock.ts'
-import { compareEpochs } from '../../../../protocols/epoch.ts'
+import { compareEpochs, type Epoch, printEpoch } from '../../../../protocols/epoch.ts'
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
 import { type ImageId, newUlid, type VmId } from '../../../../protocols/ids.ts'
 import { type Done, must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
@@ -94,6 +94,8 @@ export class Capturer {
   readonly #ports: CapturerPorts
   readonly #holdings: Holdings
   readonly #inProgress = new Set<VmId>()
+  /** The fleet revisions of disks that restores are replacing, by `keyOf`. After a restart of the peer they are unknown. */
+  readonly #replaced = new Map<string, DiskRevision>()
 
   constructor(ports: CapturerPorts, holdings: Holdings) {
     this.#ports = ports
@@ -179,6 +181,16 @@ export class Capturer {
   }
 
   /**
+   * Notes the fleet revision of the disks that a restore is about to replace, for their snapshot. Without it, the fleet
+   * would take the site's own changes in that snapshot for the values of another revision, and later drop them.
+   */
+  noteReplacement(vm: VmId, epoch: Epoch): Disposable {
+    const revision = this.#ports.revisionOf(vm)
+    if (revision !== undefined) this.#replaced.set(keyOf(vm, epoch), revision)
+    return { [Symbol.dispose]: () => void this.#replaced.delete(keyOf(vm, epoch)) }
+  }
+
+  /**
    * Makes a recovery point of a kept copy (a VM's disks that were set aside). Disks that a restore has replaced become
    * a snapshot, and all other disks become a point with the role `kept`.
    */
@@ -196,7 +208,10 @@ export class Capturer {
       if (record.cause !== 'replaced')
         return yield* this.#attach(draft, variables, { role: 'kept', copy: name })
       const snapshot = this.#freeName(vm, copy.atMs)
-      return yield* this.#attach({ ...draft, snapshot }, variables, { role: 'own' })
+      const revision = this.#replaced.get(keyOf(vm, record.epoch))
+      return yield* this.#attach({ ...draft, snapshot, ...(revision && { revision }) }, variables, {
+        role: 'own',
+      })
     } finally {
       room.release()
     }
@@ -314,6 +329,8 @@ function chainsAndStep(disks: readonly CapturedDisk[], before: Point): Pick<Poin
   const bases = disks.map(({ delta }) => delta?.base)
   return { chains: chainsAfter(before, disks, step, bases), step }
 }
+
+const keyOf = (vm: VmId, epoch: Epoch): string => `${vm} ${printEpoch(epoch)}`
 
 const sized = (disks: DiskState): Point['disks'] => disks.map(({ image, bytes }) => ({ image, bytes }))
 

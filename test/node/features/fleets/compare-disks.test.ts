@@ -295,3 +295,12 @@ test('an update waits for another recovery point of its VM', (t) => {
   shops.reach(() => ['baking', 'blocked'].includes(shops.fleet.head.report?.state ?? ''))
   t.like(shops.fleet.head.report, { state: 'baking', revision: 2 })
 })
+
+test('the snapshot of disks that a restore has replaced has their revision', (t) => {
+  const shops = new Shops()
+  shops.done(shops.at, 'vm.snapshot', { name: 'bb/till' })
+  shops.restoreNewest()
+  const { holdings } = shops.context(shops.home.terms.name).points
+  const replaced = holdings.of(shops.till.id).find(({ point }) => point.cause === 'replaced')
+  t.is(replaced?.point.revision?.number, 1)
+})
