@@ -8,10 +8,11 @@
  *
  * Images of recovery points get no list: a list takes 1.5 MiB for each GiB, and the next point needs none (bases.ts).
  *
- * An import, a merge and the capture for a move make the list themselves. This file handles images from other peers,
+ * An import, a merge, the capture for a move and a landing make the list themselves. This file handles images from other peers,
  * and lost lists. It makes one list at a time, with LISTING_AT_ONCE chunks in progress and at LISTING_BYTES_PER_SECOND,
  * unless a download waits. An incomplete image is tried again when it is reported as stored, or after LISTING_AGAIN_MS.
  */
+import { giveBack } from '../../protocols/buffers.ts'
 import type { Clock } from '../../protocols/clock.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import {
@@ -191,9 +192,10 @@ export class ListUpkeep {
         if (!read.ok) return fail()
         const { frame } = read.value
         work.fingerprints({ id, frame }, (made) => {
+          const pauseMs = (LISTING_AT_ONCE * frame.length * 1000) / LISTING_BYTES_PER_SECOND
+          giveBack(frame)
           if (!made.ok) return fail()
           draft.set(index, made.value)
-          const pauseMs = (LISTING_AT_ONCE * frame.length * 1000) / LISTING_BYTES_PER_SECOND
           clock.after(this.#waiting.length > 0 ? 0 : pauseMs, next)
         })
       })

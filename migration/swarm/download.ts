@@ -635,7 +635,8 @@ export class Download {
       if (!outcome.ok) return this.#finish(outcome)
       this.#callbacks.complete.add(this.#image, this.#checkedMs)
       this.#provide()
-      if (!this.#isLater) this.#ports.imageStored?.(this.#image)
+      // A landing makes the image's block list itself.
+      if (!this.#isLater && this.#landing?.isOpen !== true) this.#ports.imageStored?.(this.#image)
       const manifest = this.#manifest as Manifest
       const { dedupBytes, compressedBytes, duplicateBytes } = (this.#state as DownloadState).meter
       const matchedBytes = this.#blocks?.matchedBytes ?? 0

@@ -89,8 +89,8 @@ type Tasks = {
   readonly compare: (comparison: Comparison) => Compared
   readonly write: (job: { readonly file: number; readonly writes: readonly Writes[] }) => void
   /**
-   * Verifies a frame, and writes its content into a file. `frameBytes` is 0 if the content does not match `id`. For a
-   * sample it is the size of a newly compressed frame.
+   * Verifies a frame, and writes its content into a file. Returns undefined if the content does not match `id`. For a
+   * sample, `frameBytes` is the size of a newly compressed frame.
    */
   readonly land: (chunk: {
     readonly file: number
@@ -99,7 +99,7 @@ type Tasks = {
     readonly chunkBytes: number
     readonly position: number
     readonly isSample: boolean
-  }) => { readonly frameBytes: number }
+  }) => { readonly frameBytes: number; readonly fingerprints: Uint8Array } | undefined
   /** Makes one zstd frame. */
   readonly compress: (job: {
     readonly content: Uint8Array
@@ -189,9 +189,10 @@ const TASKS: Tasks = {
   },
   land: ({ chunkBytes, file, frame, id, isSample, position }) =>
     freeing(unpackSync(id, frame, chunkBytes), (content) => {
-      if (content === undefined) return { frameBytes: 0 }
+      if (content === undefined) return undefined
       writeAtSync(file, content, position)
-      return { frameBytes: isSample ? freeing(pack(content), ({ length }) => length) : frame.length }
+      const frameBytes = isSample ? freeing(pack(content), ({ length }) => length) : frame.length
+      return { frameBytes, fingerprints: fingerprintsOf(content) }
     }),
   compress({ content, level, dictionary }) {
     const options: ZstdOptions = { params: { [constants.ZSTD_c_compressionLevel]: level } }
@@ -297,7 +298,7 @@ function piecesOf(
 
 /** Returns the large buffers in a task's result, which are transferred to the main thread without a copy. */
 function transferOf(value: Output<Task>): ArrayBuffer[] {
-  if (value === undefined || 'hashes' in value) return []
+  if (value === undefined || 'hashes' in value || 'frameBytes' in value) return []
   if ('room' in value) return [value.room]
   const large = 'writes' in value ? [value.writes.data, value.chunks.map(({ patch }) => patch)] : value
   return buffersIn(large).map(({ buffer }) => buffer as ArrayBuffer)

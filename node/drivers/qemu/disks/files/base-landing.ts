@@ -4,7 +4,8 @@
  *   a chunk arrives ─▶ verified ─▶ written ─▶ the file is synced ─▶ the store refers to it
  *
  * Chunks that arrive during a sync share the next one. Chunks that the download does not fetch, because the store has
- * them or the image repeats them, are copied from the store.
+ * them or the image repeats them, are copied from the store. The image's block list is made on the way, which saves
+ * reading the whole file again.
  *
  * Invariants:
  * - The store refers to a chunk of the file only after that chunk is on disk. A crash leaves the file to the store as an
@@ -13,16 +14,18 @@
  */
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { free } from '../../../../../protocols/buffers.ts'
+import { giveBack } from '../../../../../protocols/buffers.ts'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import type { ChunkId } from '../../../../../protocols/ids.ts'
+import { BLOCK_LIST_BLOCKS_MAX } from '../../../../../protocols/limits.ts'
 import type { Done } from '../../../../../protocols/outcome.ts'
 import { isSet, set } from '../../../../../protocols/swarm/have-map.ts'
 import type { Pinned } from '../../../../../storage/files/in-place/held-files.ts'
 import type { Located } from '../../../../../storage/files/in-place/in-place.ts'
 import { fileFailure, syncFolder } from '../../../../../storage/files/system/durable.ts'
-import { writeAt } from '../../../../../storage/files/system/full-writes.ts'
 import { answer, toPromise } from '../../../../../storage/images/answer-promise.ts'
+import type { ListDraft } from '../../../../../storage/images/block-lists.ts'
+import { BLOCK_BYTES } from '../../../../../storage/images/fingerprint.ts'
 import type { Landing } from '../../../../../storage/images/landing.ts'
 import {
   chunkAt,
@@ -51,6 +54,7 @@ export class BaseLanding implements Landing {
   /** A bitmap of the chunks that are in the file. */
   readonly #written: Uint8Array
   #writtenCount = 0
+  #list: ListDraft | undefined
   readonly #running = new Set<Promise<unknown>>()
   readonly #inTurn = turns()
   /** The chunks that wait for the next sync. */
@@ -86,6 +90,8 @@ export class BaseLanding implements Landing {
     this.#pinned = pinned
     this.#held = held
     this.#written = new Uint8Array(Math.ceil(chunkCount(manifest) / 8))
+    if (manifest.bytes <= BLOCK_LIST_BLOCKS_MAX * BLOCK_BYTES)
+      this.#list = held.stores.lists?.draft(manifest.chunkBytes)
     // A failure is left to `finish`, which copies whatever is still missing.
     this.#run(() => this.#copyStored(() => this.isOpen)).catch(() => {})
   }
@@ -120,6 +126,10 @@ export class BaseLanding implements Landing {
       await this.#sync()
       await rename(this.#partial, path)
       await syncFolder(dirname(path))
+      const list = this.#list
+      this.#list = undefined
+      // A list that cannot be stored is made later (migration/block-dedup/list-upkeep.ts).
+      if (list !== undefined) await new Promise((done) => list.finish(this.#manifest, done))
     } finally {
       await this.close()
     }
@@ -128,6 +138,8 @@ export class BaseLanding implements Landing {
   /** Deletes the file, unless it is finished. The store keeps those of its chunks that are still needed. */
   async close(): Promise<void> {
     await this.#stop()
+    this.#list?.drop()
+    this.#list = undefined
     this.#pinned[Symbol.dispose]()
     await this.#file.close()
     await rm(this.#partial, { force: true })
@@ -150,17 +162,13 @@ export class BaseLanding implements Landing {
 
   async #write(index: number, id: ChunkId, frame: Uint8Array): Promise<void> {
     const chunkBytes = chunkLength(this.#manifest, index)
-    const position = index * this.#manifest.chunkBytes
     const isRaw = frame.length > chunkBytes
     const isSample = isRaw && this.#rawCount++ % CHUNKS_PER_SAMPLE === 0
-    const chunk = { file: this.#file.fd, id, frame, chunkBytes, position, isSample }
-    const { frameBytes } = await this.#held.workers.inWorker('land', chunk)
-    if (frameBytes === 0) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
+    const frameBytes = await this.#put(index, id, frame, isSample)
     if (isSample) this.#sampledShare = frameBytes / chunkBytes
-    this.#noteWritten(index)
     const wholeBytes = isRaw ? Math.ceil(this.#sampledShare * chunkBytes) : frameBytes
     const batch = (this.#batch ??= { chunks: [], held: this.#inTurn(() => this.#holdBatch()) })
-    batch.chunks.push({ id, position, chunkBytes, wholeBytes })
+    batch.chunks.push({ id, position: index * this.#manifest.chunkBytes, chunkBytes, wholeBytes })
     await batch.held
   }
 
@@ -202,17 +210,23 @@ export class BaseLanding implements Landing {
         if (!isStored[at] || isSet(this.#written, index)) continue
         if (!goesOn()) return
         if (copied++ % ROOM_CHUNKS === 0) await keepReserve(dirname(this.#partial))
-        const content = await chunks.chains.contentOf(ids[at] as ChunkId)
-        if (content === undefined) continue
-        await writeAt(this.#file, content, index * this.#manifest.chunkBytes)
-        free(content)
-        this.#noteWritten(index)
+        const id = ids[at] as ChunkId
+        const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done, 'any'))
+        await this.#put(index, id, frame).finally(() => giveBack(frame))
       }
     }
   }
 
-  #noteWritten(index: number): void {
+  /** Verifies a chunk and writes it into the file. Returns the size of its frame. */
+  async #put(index: number, id: ChunkId, frame: Uint8Array, isSample = false): Promise<number> {
+    const chunkBytes = chunkLength(this.#manifest, index)
+    const position = index * this.#manifest.chunkBytes
+    const chunk = { file: this.#file.fd, id, frame, chunkBytes, position, isSample }
+    const landed = await this.#held.workers.inWorker('land', chunk)
+    if (landed === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
+    this.#list?.set(index, landed.fingerprints)
     if (!isSet(this.#written, index)) this.#writtenCount++
     set(this.#written, index)
+    return landed.frameBytes
   }
 }

@@ -7,6 +7,7 @@ import { mergeSizesOf } from '../../../../../node/drivers/qemu/disks/merging/pol
 import { frameKeys } from '../../../../../storage/files/chunks/frame-keys.ts'
 import { toPromise } from '../../../../../storage/images/answer-promise.ts'
 import { pack } from '../../../../../storage/images/chunk-content.ts'
+import { fingerprintsOf } from '../../../../../storage/images/fingerprint.ts'
 import type { Landing } from '../../../../../storage/images/landing.ts'
 import { chunkAt, type Manifest } from '../../../../../storage/images/manifest.ts'
 import { rawFrame } from '../../../../../storage/images/raw-frame.ts'
@@ -68,6 +69,10 @@ test.serial('the base has the image, and no byte of it is in the store itself', 
   t.deepEqual(readdirSync(bases), [`${image}.raw`])
   t.true(readFileSync(join(bases, `${image}.raw`)).equals(CONTENT))
   t.true((await host.contentOf(image)).equals(CONTENT))
+  const listed = await toPromise<Uint8Array>((done) =>
+    host.lists.read(image, 0, CONTENT.length / 4_096, done),
+  )
+  t.true(Buffer.from(listed).equals(fingerprintsOf(CONTENT)))
   t.true(mibIn(join(host.folder, 'chunks', 'segments')) < 0.1)
 })
 
