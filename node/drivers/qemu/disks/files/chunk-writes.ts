@@ -41,11 +41,14 @@ export async function writeChunks(
   })
   stack.defer(() => disk.close())
   // The workers share this iterator. A worker that fails closes the iterator, which ends the other workers.
-  const left = indexes.values().map((index) => () => writeChunk(disk, manifest, index, chunks))
+  const left = indexes
+    .values()
+    .map((index) => (room: Buffer) => writeChunk(disk, manifest, index, chunks, room))
   const workers = Array.from({ length: PARALLEL_CHUNKS }, async () => {
+    const room = Buffer.alloc(2 * manifest.chunkBytes)
     for (const write of left) {
       signal.throwIfAborted()
-      await write()
+      await write(room)
       onProgress(++written * manifest.chunkBytes, indexes.length * manifest.chunkBytes)
     }
   })
@@ -55,23 +58,26 @@ export async function writeChunks(
   await disk.flush()
 }
 
+/** @param room A buffer for two chunks. */
 async function writeChunk(
   disk: NbdExport,
   manifest: Manifest,
   index: number,
   chunks: ChunkStore,
+  room: Buffer,
 ): Promise<void> {
   const position = index * manifest.chunkBytes
   // The disk may be longer than the image. The part beyond the image is filled with zeros.
   const length = Math.min(manifest.chunkBytes, disk.bytes - position)
-  const before = Buffer.alloc(length)
-  const after = Buffer.alloc(length)
+  const before = room.subarray(0, length)
+  const after = room.subarray(length, 2 * length)
   noteBulk(length)
   const id = chunkAt(manifest, index)
   const read = disk.read(position, before)
   read.catch(() => {})
-  if (id !== undefined) {
-    const content = await contentOf(manifest, chunks, id, index)
+  const content = id === undefined ? undefined : await contentOf(manifest, chunks, id, index)
+  after.fill(0, content?.length)
+  if (content !== undefined) {
     after.set(content)
     free(content)
   }
