@@ -5,7 +5,6 @@
 import { readdirSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { basename } from 'node:path'
-import { turns } from '../../storage/files/system/turns.ts'
 import { textOf } from './files.ts'
 
 export type ProcessId = {
@@ -53,28 +52,18 @@ export async function signalProcess(id: ProcessId, signal: NodeJS.Signals): Prom
 /** Returns the pid of a process of `program` that has `args` one after the other in its command line. */
 export async function findProcess(program: string, args: readonly string[]): Promise<number | undefined> {
   const wanted = `\0${args.join('\0')}\0`
-  // The keeper, a guest's parent process, has QEMU's command line among its own arguments, so the program must match
-  // as well.
-  const matches = (line: string): boolean =>
-    basename(line.split('\0', 1)[0] ?? '') === program && line.includes(wanted)
-  nextScan ??= inTurn(scanCommandLines)
-  return (await nextScan).find(([, line]) => matches(line))?.[0]
-}
-
-const inTurn = turns()
-/** The scan that has not begun yet. All who ask meanwhile share it, so fifty starts at once need only a few scans. */
-let nextScan: ReturnType<typeof scanCommandLines> | undefined
-
-async function scanCommandLines(): Promise<[pid: number, line: string][]> {
-  nextScan = undefined
-  const lines: [number, string][] = []
   for (const name of await readdir('/proc')) {
+    // The kernel keeps 15 characters of a program's name, which it tells without a look at the process's memory.
+    if (!/^\d+$/.test(name) || countersOf(Number(name), 'comm').trimEnd() !== program.slice(0, 15)) continue
     // The command line is read asynchronously, because it comes from the memory of the process, which may be swapped
     // out.
-    if (/^\d+$/.test(name))
-      lines.push([Number(name), await readFile(`/proc/${name}/cmdline`, 'latin1').catch(() => '')])
+    const commandLine = await readFile(`/proc/${name}/cmdline`, 'latin1').catch(() => undefined)
+    // The keeper, a guest's parent process, has QEMU's command line among its own arguments, so the program must match
+    // as well.
+    const isProgram = basename(commandLine?.split('\0', 1)[0] ?? '') === program
+    if (isProgram && commandLine?.includes(wanted) === true) return Number(name)
   }
-  return lines
+  return undefined
 }
 
 /** Returns the total bytes read and written by the descendants of `ancestor` whose names match `named`. */
