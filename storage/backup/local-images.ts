@@ -1,4 +1,5 @@
 /** Lets a repository's child process (place-process.ts) read and write this peer's images. Each call is one message. */
+import { noteBulk } from '../../protocols/engine-flags.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { toPromise } from '../images/answer-promise.ts'
@@ -68,7 +69,11 @@ export function localImages({ chunks, manifests }: Stores, ended?: AbortSignal):
     sizes: (ids) => toPromise((done) => chunks.sizes(ids, done)),
     patches: async (pairs) => (chunks.patches ? toPromise((done) => chunks.patches?.(pairs, done)) : []),
     has: (ids) => toPromise((done) => chunks.has(ids, done)),
-    write: (id, frame, chunkBytes) => toPromise((done) => chunks.write(id, frame, chunkBytes, done)),
+    write(id, frame, chunkBytes) {
+      // The message that has brought the frame is left to the garbage collector.
+      noteBulk(chunkBytes, { leavesGarbage: true })
+      return toPromise((done) => chunks.write(id, frame, chunkBytes, done))
+    },
     async begin(size, image) {
       const draft = await toPromise<ManifestDraft>((done) => manifests.begin(size, image, done))
       drafts.set(++last, { draft, hold: chunks.hold() })

@@ -74,12 +74,15 @@ export function ifDamaged(error: unknown): undefined {
 /** The number of concurrent operations, which hides the round trips to a bucket. */
 const AT_ONCE = 8
 
+/** Maps the items with AT_ONCE calls in progress. After a failure no further call begins, and the others end first. */
 export async function mapAtOnce<T, R>(items: readonly T[], run: (item: T) => Promise<R>): Promise<R[]> {
   const results: R[] = []
-  for (let at = 0; at < items.length; at += AT_ONCE)
-    for (const each of await Promise.allSettled(items.slice(at, at + AT_ONCE).map(run))) {
-      if (each.status === 'rejected') throw each.reason
-      results.push(each.value)
-    }
+  // The loops share this iterator. A loop that fails closes it, which ends the other loops.
+  const left = items.entries().map((entry) => entry)
+  const loops = Array.from({ length: AT_ONCE }, async () => {
+    for (const [at, item] of left) results[at] = await run(item)
+  })
+  await Promise.allSettled(loops)
+  await Promise.all(loops)
   return results
 }
