@@ -174,12 +174,6 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     return { mayWrite: (leftBytes) => staysOff(vm) || leftBytes <= NEAR_BYTES_MAX }
   }
 
-  /** Such disks are merged only once their guest runs, or space is short. Another restore may replace them before that. */
-  function isJustRestored(vm: VmId): boolean {
-    const isUnmerged = disksOf(vm)?.every(({ layers }) => layers === undefined) === true
-    return isUnmerged && of(vm).origins.get(vm) !== undefined && staysOff(vm)
-  }
-
   async function ready(vm: VmId, state: DiskState, extras: Extras): Promise<DiskFile[]> {
     if (folders.all.length > 1) await settleOrStay(vm)
     return folders.making(homeOf(vm), 'vms', vm, async (here) => {
@@ -219,9 +213,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     upkeep: {
       lookMs: folders.main.held.sizes.lookMs,
       follow: (access) => folders.all.forEach(({ held }) => held.follow(access)),
-      merge: withDone((vms: readonly VmId[], leaving: readonly VmId[]) =>
-        background.mergeNext(vms, [...leaving, ...vms.filter(isJustRestored)]),
-      ),
+      merge: withDone((vms: readonly VmId[], leaving: readonly VmId[]) => background.mergeNext(vms, leaving)),
       holdBases: withDone(() => background.holdBases()),
       changePools: withDone((vms: readonly VmId[]) => background.changePools(vms)),
       copyAhead: withDone((vm: VmId) => background.copyAhead(vm)),

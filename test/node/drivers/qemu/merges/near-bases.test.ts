@@ -16,12 +16,12 @@ const FIRST = noise(8 * MIB, 1)
 const WRITES = [{ at: MIB, bytes: 64 * KIB, seed: 2 }]
 const CHANGED = applied(FIRST, WRITES)
 
-async function hostWithVm(t: ExecutionContext, mergeMiB = 64) {
+async function hostWithVm(t: ExecutionContext) {
   t.timeout(60_000)
   const folder = await folderOf(t)
   const host = await HeldHost.open(join(folder, 'host'), {
     scratch: join(folder, 'scratch'),
-    mergeSizes: mergeSizesOf(mergeMiB),
+    mergeSizes: mergeSizesOf(64),
   })
   t.teardown(() => host.close())
   const first = await host.import(FIRST)
@@ -55,19 +55,4 @@ test.serial('the base of a named image serves any VM', async (t) => {
   const { first, host, restore } = await hostWithVm(t)
   host.kept.add(first)
   t.is(await restore(await host.import(CHANGED)), 1)
-})
-
-test.serial('a restored disk is merged only once its VM is to run', async (t) => {
-  const { first, host } = await hostWithVm(t, 1)
-  host.kept.add(first)
-  const content = applied(FIRST, [{ at: MIB, bytes: 3 * MIB, seed: 3 }])
-  const image = await host.import(content)
-  host.off.add(OTHER)
-  await toPromise((done) => host.disks.prepare(OTHER, [{ image, bytes: 1 }], done, undefined, ORIGIN))
-  await host.kill(SOURCE)
-  await toPromise((done) => host.disks.remove(SOURCE, done))
-  t.is(await host.merge(OTHER), 0)
-  host.off.delete(OTHER)
-  t.is(await host.merge(OTHER), 1)
-  t.true((await host.diskOf(OTHER, image)).equals(content))
 })
