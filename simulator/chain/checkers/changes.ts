@@ -15,7 +15,7 @@ import { noteBootBesideTwin } from './twins.ts'
 const BY_TAKEOVER = /^(host|disks|volume )/
 
 /** The properties of a fleet's VM that a failover takes from the recovery point. */
-const HARDWARE = /^(cpus|memoryMiB)$/
+const HARDWARE = /^(cpus|memoryMiB|nics|pool)$/
 
 /** The time that hosts get to report their records once all of them follow the same generation of a recovered log. */
 const REPORTS_MS = 20_000
