@@ -48,7 +48,7 @@ export const DISK_STEPS: Steps = {
     uses: ['vm.delete', 'vm.purge'],
     async run(world, guest) {
       await perhapsInMerge(world, guest)
-      const isKept = world.dice.chance(0.5)
+      const isKept = world.dice.chance(0.5) || !world.tally.methods.has('vm.purge')
       await deleteGuest(world, guest, isKept ? '' : ' --purge')
       if (isKept) await world.type(`vm purge ${guest.id} --yes`, guest.host)
       if (guest.host.folderOf(guest.id) !== undefined)
