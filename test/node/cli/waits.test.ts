@@ -68,3 +68,22 @@ test.serial('apply waits for a peer that does not know its site yet', async (t) 
   t.regex(await lab.type('apply -f - <<< { vm: web, disks: [{ image: base }] }'), /web/)
   t.true(lab.world.nowMs >= readyMs)
 })
+
+test.serial(
+  'vm protect does not say "not found" of a VM that is deleted right after its change',
+  async (t) => {
+    const lab = new Homelab(t, 1, [{ name: 'home', peers: 1 }])
+    await lab.type('image import base /base --format raw')
+    await lab.type('vm create web --image base')
+    const node = lab.cluster.host('home-1').node as Node
+    const { ask } = node
+    const thenDelete: Node['ask'] = (method, params, done) =>
+      ask(method, params, (outcome) =>
+        method === 'vm.protect'
+          ? ask('vm.delete', { name: 'web', force: false }, () => done(outcome))
+          : done(outcome),
+      )
+    Object.assign(node, { ask: thenDelete })
+    t.regex(await lab.type('vm protect web --every 25s --yes', 4), /web is deleted, with its new rule/)
+  },
+)

@@ -1,4 +1,5 @@
 /** `vm protect` and `site protect`: the rules by which recovery points are made and kept. */
+import { failureOf, GodwitError } from '../../../../protocols/errors.ts'
 import {
   captureMsOf,
   DEFAULT_KEEP,
@@ -235,6 +236,19 @@ async function warnOfMissedRule(session: Session): Promise<void> {
     if (kind === 'missed-site-rule') session.warn([`${title}; see godwit status, or: ${next.join(' ')}`])
 }
 
+/** Reads a VM by its id, because it may be renamed or moved to another site right after the change of its rule. */
+const changedVm = (session: Session, { id, name }: { id: string; name: string }) =>
+  session.get('vm.show', { name: id }).catch((error: unknown) => {
+    if (failureOf(error).code !== 'NOT_FOUND') throw error
+    // NOT_FOUND would say that nothing was changed, but an undelete brings the VM back with its new rule.
+    throw new GodwitError({
+      code: 'ILLEGAL_STATE',
+      vm: name,
+      state: 'deleted, with its new rule',
+      wanted: 'protected',
+    })
+  })
+
 async function protectVm(session: Session): Promise<number> {
   const name = session.word('vm')
   const failover = session.text('failover')
@@ -247,8 +261,7 @@ async function protectVm(session: Session): Promise<number> {
   const change = { changes, reset, failover, inherit } as const
   if (isChanged && !(await confirmedRule(session, name, before, change))) return 1
   if (isChanged) await sendChange(session, 'vm.protect', { name, ...change }, changes)
-  // The VM is read again by id, because it may be renamed or moved to another site right after the change.
-  const after = isChanged ? await session.get('vm.show', { name: before.vm.id }) : before
+  const after = isChanged ? await changedVm(session, before.vm) : before
   const { protect: rule = {}, spec, vm } = after
   const isCopyAsked = (changes['rpo'] ?? changes['replicas'] ?? failover) !== undefined
   if (isSynchronous(rule) && (isCopyAsked || !isSynchronous(before.protect ?? {})))
