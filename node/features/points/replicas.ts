@@ -1,11 +1,12 @@
 /** Receives, lists and deletes the replicas that this peer holds. Other peers may only add replicas. */
-import type { VmId } from '../../../protocols/ids.ts'
+import { compareHomes } from '../../../protocols/epoch.ts'
+import { siteIdOfVm, type VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { waitFor } from '../../base/routine.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
-import { homeOf } from '../../state/mesh.ts'
+import { homeOf, type MeshState } from '../../state/mesh.ts'
 import { find, findVm, PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
 import { misdatedPoints } from './choice-by-date.ts'
 import { demandProof, PROOFS } from './proofs.ts'
@@ -77,10 +78,11 @@ const viewsOf = (context: Context): ReplicaView[] =>
 function viewOf(context: Context, points: readonly Point[]): ReplicaView {
   const { mesh } = context.agreement
   const oldest = points[0] as Point
-  const { atMs, name, vm } = context.points.settings.applyTo(points.at(-1) as Point)
-  const { site } = homeOf(mesh.state, vm)
+  const newest = context.points.settings.applyTo(points.at(-1) as Point)
+  const { atMs, name, vm } = newest
   // A VM that still exists is listed under its current name, because another VM may have the name in its points by now.
   const present = findVm(context, vm)
+  const site = present.ok ? homeOf(mesh.state, vm).site : siteOfPoint(mesh.state, newest)
   return {
     vm,
     name: present.ok ? present.value.name : name,
@@ -89,4 +91,14 @@ function viewOf(context: Context, points: readonly Point[]): ReplicaView {
     oldest: new Date(oldest.atMs).toISOString(),
     newest: new Date(atMs).toISOString(),
   }
+}
+
+/**
+ * Returns the site at which a point was taken. The name in the point holds only there: a VM that is recovered at another
+ * site gets a new name if that site has a VM of the old name.
+ */
+function siteOfPoint(mesh: MeshState, { epoch, host = '', vm }: Point): string {
+  const home = homeOf(mesh, vm)
+  if (compareHomes(epoch, home.epoch) >= 0) return home.site
+  return (mesh.peers[host] ?? mesh.removed?.[host])?.site ?? siteIdOfVm(vm)
 }

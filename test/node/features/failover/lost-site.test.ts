@@ -115,6 +115,21 @@ long('a mesh that has lost its majority is recovered first, and the VM can move 
   t.deepEqual(mesh.whereRuns(id), ['aa-1'])
 })
 
+test('the replicas of a VM that was recovered under a free name and deleted do not take the name of its namesake', (t) => {
+  const mesh = new Sites()
+  mesh.running('db', 'bb-1')
+  mesh.add('db')
+  mesh.run(15_000)
+  mesh.lose()
+  mesh.done('bb-1', 'site.recover', FORCED)
+  mesh.value('bb-1', 'vm.delete', { name: 'db-aa', force: false })
+  mesh.run(5_000)
+  t.like(mesh.value('bb-1', 'replica.list', {}), [{ site: 'aa', name: 'db' }])
+  t.like(mesh.typed('bb-1', 'replica.delete', { name: 'bb/db' }), { failure: { code: 'NOT_FOUND' } })
+  t.false(mesh.typed('bb-1', 'replica.delete', { name: 'db' }).ok)
+  t.true(mesh.typed('bb-1', 'replica.delete', { name: 'aa/db' }).ok)
+})
+
 long('a recovery that was killed goes on with the rest, under free names and without deleted VMs', (t) => {
   const mesh = new Sites()
   mesh.running('db', 'bb-1')
