@@ -2,13 +2,14 @@
  * Reads the images of a backup into this peer's store. Chunks that the store already has are not read, so a second
  * attempt resumes.
  */
+import { mapAtOnce } from '../../protocols/at-once.ts'
 import { chunkLength, sizeFault } from '../images/manifest.ts'
 import { PART_CHUNKS } from '../images/merkle.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { Task } from './backups.ts'
 import { readChains, rebuild } from './chains.ts'
 import type { LocalImages } from './local-images.ts'
-import { damaged, mapAtOnce } from './objects.ts'
+import { damaged } from './objects.ts'
 import type { Reader } from './packs.ts'
 import type { Backup, StoredImage } from './repository.ts'
 import { changed, GROUP_PARTS, idsIn, readParts, rowOf } from './trees.ts'

@@ -70,19 +70,3 @@ export const isDamage = (error: unknown): error is GodwitError =>
 export function ifDamaged(error: unknown): undefined {
   if (!isDamage(error)) throw error
 }
-
-/** The number of concurrent operations, which hides the round trips to a bucket. */
-const AT_ONCE = 8
-
-/** Maps the items with AT_ONCE calls in progress. After a failure no further call begins, and the others end first. */
-export async function mapAtOnce<T, R>(items: readonly T[], run: (item: T) => Promise<R>): Promise<R[]> {
-  const results: R[] = []
-  // The loops share this iterator. A loop that fails closes it, which ends the other loops.
-  const left = items.entries().map((entry) => entry)
-  const loops = Array.from({ length: AT_ONCE }, async () => {
-    for (const [at, item] of left) results[at] = await run(item)
-  })
-  await Promise.allSettled(loops)
-  await Promise.all(loops)
-  return results
-}

@@ -6,10 +6,11 @@
  * Invariant: each read of the index lists the packs again. It builds on the previous read only if the sole change is
  * that packs and index objects were added.
  */
+import { mapAtOnce } from '../../protocols/at-once.ts'
 import { turns } from '../files/system/turns.ts'
 import { type Blobs, BlobTable, type Pack } from './blob-table.ts'
 import { type IndexFiles, inMemory } from './index-files.ts'
-import { ifDamaged, mapAtOnce } from './objects.ts'
+import { ifDamaged } from './objects.ts'
 import { ID_BYTES, INDEX_BYTES, packName, suspectName } from './packs.ts'
 import type { Repository } from './repository.ts'
 

@@ -2,9 +2,10 @@
  * Reads and writes blobs in packs. Each pack begins with the table of its blobs. pack-index.ts finds the pack that
  * holds a blob.
  */
+import { mapAtOnce } from '../../protocols/at-once.ts'
 import { u32 } from '../../protocols/big-endian.ts'
 import { type Blob, IS_PATCH, type Pack } from './blob-table.ts'
-import { damaged, mapAtOnce, type Range } from './objects.ts'
+import { damaged, type Range } from './objects.ts'
 import type { Index } from './pack-index.ts'
 import { randomName, type Repository } from './repository.ts'
 

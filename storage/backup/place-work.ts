@@ -2,6 +2,7 @@
  * Implements the operations of backups.ts on one real folder or bucket. They run in that repository's child process
  * (place-process.ts).
  */
+import { mapAtOnce } from '../../protocols/at-once.ts'
 import type { Backup, Login, Named, Opening, Order, Renewal, Task } from './backups.ts'
 import type { Link } from './bucket-client.ts'
 import { GodwitError } from '../../protocols/errors.ts'
@@ -9,7 +10,7 @@ import { IndexFiles } from './index-files.ts'
 import { load } from './load.ts'
 import type { LocalImages } from './local-images.ts'
 import type { Owner } from './locks.ts'
-import { isDamage, mapAtOnce } from './objects.ts'
+import { isDamage } from './objects.ts'
 import { type Index, IndexCache, readIndex } from './pack-index.ts'
 import { packName, type Reader } from './packs.ts'
 import { RepositoryAccess } from './place.ts'

@@ -4,6 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
+import { mapAtOnce } from '../../protocols/at-once.ts'
 import { CLOCK_SET_MS, isPostdated } from '../../protocols/dates.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { imageId, name as siteName } from '../../protocols/ids.ts'
@@ -19,16 +20,7 @@ import {
   type Shape,
   text,
 } from '../../protocols/shape.ts'
-import {
-  damaged,
-  ifDamaged,
-  isDamage,
-  isFolder,
-  mapAtOnce,
-  MARKER,
-  type Objects,
-  unusable,
-} from './objects.ts'
+import { damaged, ifDamaged, isDamage, isFolder, MARKER, type Objects, unusable } from './objects.ts'
 import { inOrder } from './order.ts'
 import type { IndexCache } from './pack-index.ts'
 import { encrypting, fingerprintOfKey, PLAIN, type Sealer } from './sealing.ts'

@@ -7,6 +7,7 @@
  * Invariant: it only adds objects, and the record comes last. After a kill the next backup uses the packs that were
  * written.
  */
+import { mapAtOnce } from '../../protocols/at-once.ts'
 import { contentOf } from '../../protocols/points.ts'
 import { WORKERS } from '../files/workers/pack-pool.ts'
 import { pack } from '../images/chunk-content.ts'
@@ -16,7 +17,6 @@ import type { Pack } from './blob-table.ts'
 import { IdSet } from './id-table.ts'
 import type { LocalImages } from './local-images.ts'
 import { lockToWrite, type Owner } from './locks.ts'
-import { mapAtOnce } from './objects.ts'
 import { readIndex } from './pack-index.ts'
 import { Packer, writeIndex } from './packs.ts'
 import { type BaseAt, basesIn, blobsFor, type NewBlob } from './patches.ts'

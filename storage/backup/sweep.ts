@@ -7,11 +7,12 @@
  * deleted if a record, a group or a part cannot be read, because the blobs that it needs are then unknown; nor if a
  * second listing shows a record that was not read.
  */
+import { mapAtOnce } from '../../protocols/at-once.ts'
 import { PARTIAL } from '../files/system/durable.ts'
 import type { Task } from './backups.ts'
 import type { Blob, Pack } from './blob-table.ts'
 import { type Lock, lockToSweep, type Owner } from './locks.ts'
-import { damaged, mapAtOnce, unusable } from './objects.ts'
+import { damaged, unusable } from './objects.ts'
 import { type Index, readIndex } from './pack-index.ts'
 import {
   baseIdOf,

@@ -1,8 +1,9 @@
 /** Reads all data that the given backups need, and checks each chunk against its id. */
+import { mapAtOnce } from '../../protocols/at-once.ts'
 import type { Task, Verified } from './backups.ts'
 import type { Blob, Pack } from './blob-table.ts'
 import { readChains, rebuild } from './chains.ts'
-import { isDamage, mapAtOnce } from './objects.ts'
+import { isDamage } from './objects.ts'
 import type { Index } from './pack-index.ts'
 import { type Reader, suspectName } from './packs.ts'
 import type { Backup } from './repository.ts'

@@ -4,6 +4,7 @@
  * Invariant: nothing changes before every document has been planned, and every loss confirmed. No plan deletes a VM
  * or a disk.
  */
+import { mapAtOnce } from '../../../protocols/at-once.ts'
 import { digestOf } from '../../vm/spec/spec-digest.ts'
 import { envelopeOf, PARTIAL, printError, Refused, usage } from '../failures.ts'
 import { secretSealer } from '../credentials/secrets.ts'
@@ -11,7 +12,7 @@ import { Rehearsal } from '../rehearsal.ts'
 import type { Session } from '../session.ts'
 import { mistake, placeOf, readDocuments, type Source } from './documents.ts'
 import type { Entry } from './entry.ts'
-import { ANSWER_MS, isAway, mapAtOnce, type Plan, type Wanted, type World } from './kind.ts'
+import { ANSWER_MS, isAway, type Plan, type Wanted, type World } from './kind.ts'
 import { Wait } from '../waits/wait.ts'
 import { KIND_NAMES, type KindName, kindOf, KINDS } from './kinds.ts'
 import { printEntries } from './report.ts'

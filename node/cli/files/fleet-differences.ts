@@ -1,11 +1,12 @@
 /** Compares a fleet's files with a published revision, and with the state of the fleet's sites. */
+import { mapAtOnce } from '../../../protocols/at-once.ts'
 import { listed } from '../../base/text.ts'
 import type { Draft } from '../../features/fleets/rules/waves.ts'
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
 import type { FleetSiteView } from '../../rpc/operations/rollouts.ts'
 import type { Session } from '../session.ts'
 import type { Difference } from './entry.ts'
-import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
+import { ANSWER_MS, differences, isAway } from './kind.ts'
 import { hasOutsider } from '../../state/fleets/fleet-troubles.ts'
 import { unless } from '../failures.ts'
 import { valueAt } from '../../base/config/yaml.ts'

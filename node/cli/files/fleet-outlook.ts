@@ -2,11 +2,12 @@
  * Predicts which sites of a fleet could not host its VMs. Each site does a dry run of creating a stand-in VM with the
  * same requirements.
  */
+import { mapAtOnce } from '../../../protocols/at-once.ts'
 import { listed } from '../../base/text.ts'
 import type { NewSpec } from '../../vm/spec/spec.ts'
 import { envelopeOf } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { ANSWER_MS, isAway, mapAtOnce } from './kind.ts'
+import { ANSWER_MS, isAway } from './kind.ts'
 import { foldersOf } from '../../vm/containers/container-folders.ts'
 
 /**

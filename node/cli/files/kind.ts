@@ -163,26 +163,3 @@ export const isDenied = (error: unknown): boolean => envelopeOf(error, '').exit 
 /** Returns whether the error means that a site or group does not answer, which is no mistake in the files. */
 export const isAway = (error: unknown): boolean =>
   ['PEER_UNREACHABLE', 'TIMEOUT', 'NO_LEADER', 'NO_QUORUM'].includes(envelopeOf(error, '').code)
-
-/**
- * The number of concurrent requests. Each unreachable site costs a timeout, but a peer answers only a limited number of
- * one command's requests at a time.
- */
-const AT_ONCE = 8
-
-/**
- * Maps the items with limited concurrency, and starts no new item after a failure. It throws the error of the earliest
- * failed item in the list, so every run reports the same mistake.
- */
-export async function mapAtOnce<T, R>(items: readonly T[], run: (item: T) => Promise<R>): Promise<R[]> {
-  const begun = [] as Promise<R>[]
-  const rest = items.values()
-  const work = async (): Promise<void> => {
-    for (const item of rest) {
-      begun.push(run(item))
-      await begun.at(-1)?.catch(() => rest.toArray())
-    }
-  }
-  await Promise.all(Array.from({ length: AT_ONCE }, work))
-  return Promise.all(begun)
-}

@@ -3,6 +3,7 @@
  * an existing VM.
  */
 import { isAbsolute, join } from 'node:path'
+import { mapAtOnce } from '../../../protocols/at-once.ts'
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -43,7 +44,6 @@ import {
   isAway,
   isDenied,
   type Kind,
-  mapAtOnce,
   needs,
   needsSite,
   type Plan,

@@ -12,6 +12,7 @@
  * position.
  */
 import { type FileHandle, open } from 'node:fs/promises'
+import { mapAtOnce } from '../../../protocols/at-once.ts'
 import { free } from '../../../protocols/buffers.ts'
 import { noteBulk } from '../../../protocols/engine-flags.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
@@ -453,17 +454,9 @@ const isAt = (place: ChunkLocation | undefined, file: number, position: number):
 
 const bytesOf = ({ writes }: Change): number => writes.reduce((sum, { data }) => sum + data.length, 0)
 
-/**
- * Runs `work` on the items with enough concurrency to keep the workers busy. It fails only after all started calls have
- * ended.
- */
-async function atOnce<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
-  const rest = Iterator.from(items).map((item) => () => work(item))
-  const loops = Array.from({ length: 2 * WORKERS }, async () => {
-    for (const next of rest) await next()
-  })
-  await allEnded(loops)
-}
+/** Runs `work` on the items with enough concurrency to keep the workers busy. */
+const atOnce = <T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<unknown> =>
+  mapAtOnce(items, work, 2 * WORKERS)
 
 /** Works like `Promise.all`, but fails only after all calls have ended. */
 async function allEnded<T>(calls: readonly Promise<T>[]): Promise<T[]> {

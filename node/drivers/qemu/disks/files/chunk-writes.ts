@@ -1,4 +1,5 @@
 /** Writes chunks of an image into a disk that no guest uses, through a qemu-nbd process. */
+import { mapAtOnce } from '../../../../../protocols/at-once.ts'
 import { noteBulk } from '../../../../../protocols/engine-flags.ts'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import { free } from '../../../../../protocols/buffers.ts'
@@ -40,21 +41,15 @@ export async function writeChunks(
     inUse: () => new GodwitError({ code: 'IO', path: overlay.path, why: 'another process uses it' }),
   })
   stack.defer(() => disk.close())
-  // The workers share this iterator. A worker that fails closes the iterator, which ends the other workers.
-  const left = indexes
-    .values()
-    .map((index) => (room: Buffer) => writeChunk(disk, manifest, index, chunks, room))
-  const workers = Array.from({ length: PARALLEL_CHUNKS }, async () => {
-    const room = Buffer.alloc(2 * manifest.chunkBytes)
-    for (const write of left) {
-      signal.throwIfAborted()
-      await write(room)
-      onProgress(++written * manifest.chunkBytes, indexes.length * manifest.chunkBytes)
-    }
-  })
-  // All workers must end before the disk is closed, even if one has failed.
-  await Promise.allSettled(workers)
-  await Promise.all(workers)
+  const rooms: Buffer[] = []
+  const write = async (index: number): Promise<void> => {
+    signal.throwIfAborted()
+    const room = rooms.pop() ?? Buffer.alloc(2 * manifest.chunkBytes)
+    await writeChunk(disk, manifest, index, chunks, room)
+    rooms.push(room)
+    onProgress(++written * manifest.chunkBytes, indexes.length * manifest.chunkBytes)
+  }
+  await mapAtOnce(indexes, write, PARALLEL_CHUNKS)
   await disk.flush()
 }
 
