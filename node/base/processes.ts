@@ -53,8 +53,7 @@ export async function signalProcess(id: ProcessId, signal: NodeJS.Signals): Prom
 export async function findProcess(program: string, args: readonly string[]): Promise<number | undefined> {
   const wanted = `\0${args.join('\0')}\0`
   for (const name of await readdir('/proc')) {
-    // The kernel keeps 15 characters of a program's name, which it tells without a look at the process's memory.
-    if (!/^\d+$/.test(name) || countersOf(Number(name), 'comm').trimEnd() !== program.slice(0, 15)) continue
+    if (!/^\d+$/.test(name)) continue
     // The command line is read asynchronously, because it comes from the memory of the process, which may be swapped
     // out.
     const commandLine = await readFile(`/proc/${name}/cmdline`, 'latin1').catch(() => undefined)
