@@ -238,21 +238,21 @@ export const VMS = {
 
   /**
    * The host reports that it has deleted the VM's guest, and the grant that entitled the host to run it. With `keptMs`
-   * the host keeps the disks from that time on, and without it has deleted them.
+   * the host keeps the disks from that time on, and without it has none.
    */
   'vm-gone': siteRow({ vm: vmId, epoch, keptMs: since(PROTECTED_SITES, optional(agreedMs)) })({
     by: HOST,
     uncommitted: 'dropped',
-    apply(state, { keptMs, ...command }, { level }) {
+    apply(state, { keptMs, ...command }) {
       const vm = state.vms[command.vm]
       if (vm === undefined) return ok(undefined)
       if (!vm.deleting || !hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
       for (const held of vm.addresses ?? []) release(state.pool, held)
       loseVolumes(state, vm)
-      const isKept = keptMs !== undefined && vm.deletion?.isPurge !== true
-      const isPurged = !isKept && level >= PROTECTED_SITES
+      // A host that has no disks to keep makes no purge of the deletion, because other hosts may have the last copies.
+      const isPurged = vm.deletion?.isPurge === true
       bury(state, { vm: vm.id, epoch: vm.epoch, ...(isPurged && { isPurged }) })
-      if (isKept) keepDeleted(state, vm, keptMs)
+      if (keptMs !== undefined && !isPurged) keepDeleted(state, vm, keptMs)
       return ok(undefined)
     },
   }),

@@ -262,8 +262,11 @@ export class Data {
     // An arriving guest uses a volume's old name until the log of the new site has found that the name is taken.
     const isNamesake = (each: Disk): boolean =>
       each !== disk && each.volume === disk.volume && each.site === disk.site
-    if (disk.vm === vm && follows(found, disk.last) && this.#disks.values().some(isNamesake))
-      this.#disks.delete(disk)
+    // The name may also belong to an older copy, which was saved when a recovered log took the VM for deleted.
+    const isTaken =
+      this.#disks.values().some(isNamesake) ||
+      this.#shops.stateOf(disk.site)?.volumes?.some(({ name }) => name === disk.volume) === true
+    if (disk.vm === vm && follows(found, disk.last) && isTaken) this.#disks.delete(disk)
     // The recovery of a site brings a volume along in the state of its replica, and so does a fork, the new VM that
     // replaces a dead host's VM.
     const wasHere =

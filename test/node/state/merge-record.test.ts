@@ -263,6 +263,14 @@ testProp('no command changes a record without raising its version', [fc.nat()], 
   t.deepEqual(SITE.state.decode(SITE.state.encode(state)).vms[vm]?.version, state.vms[vm]?.version)
 })
 
+test('a deletion becomes no purge when its host has no disks to keep', (t) => {
+  const isPurged = (purge: boolean): boolean | undefined => {
+    const log = new Log().apply({ kind: 'vm-delete', vm, purge })
+    return log.apply({ kind: 'vm-gone', vm, epoch: log.record.epoch }).state.tombstones?.[0]?.isPurged
+  }
+  t.deepEqual([false, true].map(isPurged), [undefined, true])
+})
+
 test('an undelete that a recovered log has lost comes back, wherever that log ends', (t) => {
   const lost = new Log().apply({ kind: 'vm-delete', vm })
   const { epoch } = lost.record
