@@ -13,9 +13,13 @@ const SETTLE_MS = 45_000
 const OUTAGE_MS = 600_000
 /** The most rounds of advice. The first may come before the site is back, and the last finds nothing left to do. */
 const ROUNDS_MAX = 3
+const LATE_LOOKS = 9
 const VM = 'lab'
 /** The exit statuses of a command that has refused all of its VMs, or some of them. */
 const REFUSALS = [4, 7]
+
+const isLate = ({ kind, title }: { kind: string; title: string }): boolean =>
+  kind === 'late-replica' && title.includes(` ${VM} `)
 
 export async function loseHomelab(chain: Chain): Promise<void> {
   const { flag, shops, terminals } = chain
@@ -97,6 +101,12 @@ export async function loseHomelab(chain: Chain): Promise<void> {
     for (const { next } of before.includes('stopped-vm') ? [] : off) {
       await type(site, next.slice(1).join(' '))
       await terminals.sleep(SETTLE_MS)
+      problems = await chain.problemsAt(hostAt(site))
+    }
+    // On a slow uplink a replica is late for a second now and then, and status rightly says so. Only a replica that stays
+    // late has no way out.
+    for (let looks = 0; looks < LATE_LOOKS && problems.some(isLate); looks++) {
+      await terminals.sleep(SETTLE_MS / LATE_LOOKS)
       problems = await chain.problemsAt(hostAt(site))
     }
     // The replicas of a third site with a busy uplink are late now and then, whatever happens to these two.

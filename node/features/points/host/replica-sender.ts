@@ -477,7 +477,13 @@ export class ReplicaSender {
   #whyLate(stream: Stream): Reason {
     return this.#ports.drivers.whyNotCaptured(stream.vm)?.code === 'VM_INCOMPLETE'
       ? because('temporary', 'it has started early, and is not complete yet')
-      : whyLate(stream)
+      : whyLate(stream, this.#hasNewerPoint(stream))
+  }
+
+  #hasNewerPoint({ receipt, vm }: Stream): boolean {
+    const isNewer = ({ point, storedMs }: Holding): boolean =>
+      point.cause === 'schedule' && storedMs > (receipt?.madeMs ?? 0)
+    return this.#holdings.of(vm).some(isNewer)
   }
 
   #newest({ epoch, vm }: Grant): Holding | undefined {
@@ -500,11 +506,13 @@ const WHY: Partial<Record<Failure['code'], (holder: string) => string>> = {
 
 const contentName = (point: Point): string => imagesIn(withoutDeltas(point)).join('')
 
-function whyLate({ failure, isSending, receipt, target }: Stream): Reason {
+function whyLate({ failure, isSending, receipt, target }: Stream, hasNewerPoint: boolean): Reason {
   if (failure !== undefined) return failure
   if (receipt === undefined) return because('temporary', `the first copy to ${target} is not complete yet`)
   return because(
     'temporary',
-    isSending ? `the transfer to ${target} takes too long` : 'no newer point could be made yet',
+    isSending || hasNewerPoint
+      ? `the transfer to ${target} takes too long`
+      : 'no newer point could be made yet',
   )
 }
