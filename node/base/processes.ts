@@ -49,11 +49,14 @@ export async function signalProcess(id: ProcessId, signal: NodeJS.Signals): Prom
   }
 }
 
-/** Returns the pid of a process of `program` that has `args` one after the other in its command line. */
+/**
+ * Returns the pid of a process of `program` that has `args` one after the other in its command line. The program must
+ * have several threads, as QEMU has from before its `main`. Most processes of a host have one, and are skipped cheaply.
+ */
 export async function findProcess(program: string, args: readonly string[]): Promise<number | undefined> {
   const wanted = `\0${args.join('\0')}\0`
   for (const name of await readdir('/proc')) {
-    if (!/^\d+$/.test(name)) continue
+    if (!/^\d+$/.test(name) || statFields(countersOf(Number(name), 'stat'))[17] === '1') continue
     // The command line is read asynchronously, because it comes from the memory of the process, which may be swapped
     // out.
     const commandLine = await readFile(`/proc/${name}/cmdline`, 'latin1').catch(() => undefined)
