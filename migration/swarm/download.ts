@@ -20,7 +20,7 @@ import type { Hello } from '../../protocols/swarm/messages.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import { isSameSize } from '../../storage/images/changes.ts'
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
-import type { Land, Landing } from '../../storage/images/landing.ts'
+import { isWorthLanding, type Land, type Landing } from '../../storage/images/landing.ts'
 import { chunkCount, chunkLength, type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
 import type { Missing } from '../availability/missing-chunks.ts'
 import { listingTimeoutMs } from '../block-dedup/bases.ts'
@@ -369,9 +369,8 @@ export class Download {
     this.#requests.answerManifestRequests({ manifest, report: this.#report(manifest, NOTHING_FETCHED) })
   }
 
-  /** An image that this peer mostly holds needs no base of its own, because its disk can start on a similar one. */
   #openLanding(manifest: Manifest, missing: Missing): void {
-    if (this.#land === undefined || 2 * missing.count <= manifest.hashes.runs.content)
+    if (this.#land === undefined || !isWorthLanding(manifest, missing.count))
       return this.#fetch(manifest, missing)
     const opened = (landing: Landing | undefined): void => {
       this.#landing = landing
@@ -614,7 +613,7 @@ export class Download {
     const chunkBytes = chunkLength(manifest, index)
     if (this.#landing?.isOpen === true) {
       this.#form.received(this.#ports.clock.nowMs(), bytes, chunkBytes)
-      return this.#landing.write(index, id, frame, this.#guard(written))
+      return this.#landing.write(index, id, [frame], this.#guard(written))
     }
     const earlier = this.#earlier()
     const like = earlier && index < chunkCount(earlier) ? readableChunkAt(earlier, index) : undefined

@@ -4,9 +4,11 @@
  * peer-backups.ts has the real implementation.
  */
 import type { GodwitError } from '../../protocols/errors.ts'
+import type { ImageId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { Point } from '../../protocols/points.ts'
 import type { ChunkStore, ManifestStore } from '../images/chunk-store.ts'
+import type { Land } from '../images/landing.ts'
 import { isFolder, unusable } from './objects.ts'
 import type { Backup, Drill, Listing, Marker, Named } from './repository.ts'
 import type { SetupVersion } from './setups.ts'
@@ -25,6 +27,8 @@ export type Task = {
    * task resumes.
    */
   readonly onWait?: (site: string) => void
+  /** Lets a load write the chunks of these images straight into their base files. */
+  readonly landings?: { readonly images: readonly ImageId[]; readonly land: Land } | undefined
 }
 
 export type Login = {

@@ -3,7 +3,7 @@
  * chunk, is read with its whole chain of bases (storage/images/patch.ts).
  */
 import { inWorker } from '../files/workers/pack-pool.ts'
-import type { Chain } from '../images/patch.ts'
+import { type Chain, movable } from '../images/patch.ts'
 import type { Blob } from './blob-table.ts'
 import type { Index } from './pack-index.ts'
 import { readBlobs, type Reader } from './packs.ts'
@@ -70,27 +70,8 @@ async function readBatch(
 
 const keyOf = ({ pack, start }: Blob): string => `${pack}/${start}`
 
-/**
- * Rebuilds a chunk from its chain (a whole chunk and the patches on top of it), and returns it as one compressed frame,
- * or as an empty frame if `packs` is false. Returns `undefined` unless the chunk matches `id`.
- */
-export async function rebuild(id: string, chain: Chain, packs: boolean): Promise<Uint8Array | undefined> {
+/** Returns whether a chain (a whole chunk and the patches on top of it) yields the chunk `id`. */
+export async function yieldsChunk(id: string, chain: Chain): Promise<boolean> {
   const { chains, transfer } = movable([chain])
-  return (
-    await inWorker('rebuild', { id, chain: chains.flat(), form: packs ? 'compressed' : 'none' }, transfer)
-  )[0]
-}
-
-/**
- * Copies the frames of these chains (each a base chunk with its patches) into one buffer that can be transferred to a
- * worker. Posting the frames directly would copy the whole underlying buffer of each.
- */
-export function movable(chains: readonly Chain[]): { chains: Chain[]; transfer: ArrayBuffer[] } {
-  const room = Buffer.allocUnsafeSlow(chains.flat().reduce((sum, { length }) => sum + length, 0))
-  let at = 0
-  const copy = (frame: Uint8Array): Uint8Array => {
-    room.set(frame, at)
-    return room.subarray(at, (at += frame.length))
-  }
-  return { chains: chains.map((chain) => chain.map(copy)), transfer: [room.buffer] }
+  return (await inWorker('rebuild', { id, chain: chains.flat(), form: 'none' }, transfer)).length > 0
 }

@@ -1,18 +1,26 @@
 /**
- * Reads the images of a backup into this peer's store. Chunks that the store already has are not read, so a second
- * attempt resumes.
+ * Reads the images of a backup into this peer's store, each as a download does: first its manifest, and then the chunks
+ * that the store lacks. So a second attempt resumes.
  */
 import { mapAtOnce } from '../../protocols/at-once.ts'
-import { chunkLength, sizeFault } from '../images/manifest.ts'
+import { failureOf } from '../../protocols/errors.ts'
+import { sizeFault } from '../images/manifest.ts'
 import { PART_CHUNKS } from '../images/merkle.ts'
-import { GodwitError } from '../../protocols/errors.ts'
 import type { Task } from './backups.ts'
-import { readChains, rebuild } from './chains.ts'
+import { readChains } from './chains.ts'
 import type { LocalImages } from './local-images.ts'
 import { damaged } from './objects.ts'
 import type { Reader } from './packs.ts'
 import type { Backup, StoredImage } from './repository.ts'
 import { changed, GROUP_PARTS, idsIn, readParts, rowOf } from './trees.ts'
+
+/** While the chunks of one part of a manifest are stored, those of the next part are read. */
+const PARTS_AT_ONCE = 2
+/** A chunk for a base file is answered only after a sync, which many chunks have to share. */
+const CHUNKS_AT_ONCE = 64
+
+/** The hashes of some chunks, of which `first` is the first index. */
+type Part = { readonly first: number; readonly part: Buffer }
 
 export async function load(
   reader: Reader,
@@ -26,48 +34,75 @@ export async function load(
     const fault = sizeFault(image)
     if (fault !== undefined) throw damaged(reader.repository.objects.place, `an image is invalid: ${fault}`)
     const { bytes, chunkBytes } = image
-    const draft = await local.begin({ bytes, chunkBytes }, image.image)
+    task.progress({ phase: 'reading', doneBytes: earlierBytes, totalBytes })
+    const number = await local.begin({ bytes, chunkBytes }, image.image)
+    const loadPart = (part: Part): Promise<void> => {
+      task.progress({ doneBytes: earlierBytes + part.first * chunkBytes, totalBytes })
+      return loadChunks(reader, local, number, part, task)
+    }
     try {
-      for (const [number, group] of image.groups.entries())
-        for (const { at, part } of await readParts(reader, group)) {
-          const first = (number * GROUP_PARTS + at) * PART_CHUNKS
-          task.progress({ phase: 'reading', doneBytes: earlierBytes + first * chunkBytes, totalBytes })
-          await local.set(draft, first, part)
-          await loadChunks(reader, local, { image, first, part }, task)
-        }
-      await local.finish(draft)
+      for (const group of await loadManifest(reader, local, number, image, task))
+        await mapAtOnce(await partsOf(reader, image, group), loadPart, PARTS_AT_ONCE)
+      await local.sync(number)
     } finally {
-      await local.drop(draft)
+      await local.drop(number)
     }
     earlierBytes += bytes
   }
 }
 
-type Part = { readonly image: StoredImage; readonly first: number; readonly part: Buffer }
+/** Returns the numbers of the manifest's groups of which the store lacks chunks. */
+async function loadManifest(
+  reader: Reader,
+  local: LocalImages,
+  number: number,
+  image: StoredImage,
+  task: Task,
+): Promise<Set<number>> {
+  const groups = new Set<number>()
+  let missingCount = 0
+  for (const group of image.groups.keys())
+    for (const part of await partsOf(reader, image, group)) {
+      task.signal.throwIfAborted()
+      await local.set(number, part.first, part.part)
+      const { size } = await missingIn(local, part)
+      if (size > 0) groups.add(group)
+      missingCount += size
+    }
+  await local.open(number, missingCount)
+  return groups
+}
+
+async function partsOf(reader: Reader, { groups }: StoredImage, group: number): Promise<Part[]> {
+  const parts = await readParts(reader, groups[group] as string)
+  return parts.map(({ at, part }) => ({ first: (group * GROUP_PARTS + at) * PART_CHUNKS, part }))
+}
+
+/** Returns the index of each chunk of a part that the store lacks, by its id. */
+async function missingIn(local: LocalImages, { first, part }: Part): Promise<Map<string, number>> {
+  const indexes = new Map(idsIn(part).map(({ at, id }) => [id.toString('hex'), first + at]))
+  const held = await local.has([...indexes.keys()])
+  return new Map(indexes.entries().filter((_, at) => !held[at]))
+}
 
 async function loadChunks(
   reader: Reader,
   local: LocalImages,
-  { first, image, part }: Part,
+  number: number,
+  part: Part,
   task: Task,
 ): Promise<void> {
-  const lengths = new Map(
-    idsIn(part).map(({ at, id }) => [id.toString('hex'), chunkLength(image, first + at)]),
-  )
-  const ids = [...lengths.keys()]
-  const held = await local.has(ids)
-  const rows = ids.filter((_, at) => !held[at]).map((id) => rowOf(reader, Buffer.from(id, 'hex')))
+  const missing = await missingIn(local, part)
+  const rows = missing.keys().map((id) => rowOf(reader, Buffer.from(id, 'hex')))
   for await (const batch of readChains(reader, rows)) {
     task.signal.throwIfAborted()
-    await mapAtOnce(batch, async ({ blob, chain }) => {
+    const write = async ({ blob, chain }: (typeof batch)[number]): Promise<void> => {
+      if (chain === undefined) throw changed(reader, blob)
       const id = blob.id.toString('hex')
-      const frame = chain && (chain.length === 1 ? chain[0] : await rebuild(id, chain, true))
-      if (frame === undefined) throw changed(reader, blob)
-      await local.write(id, frame, lengths.get(id) as number).catch((error: unknown) => {
-        throw error instanceof GodwitError && error.failure.code === 'CHUNK_CORRUPT'
-          ? changed(reader, blob)
-          : error
+      await local.write(number, missing.get(id) as number, id, chain).catch((error: unknown) => {
+        throw failureOf(error).code === 'CHUNK_CORRUPT' ? changed(reader, blob) : error
       })
-    })
+    }
+    await mapAtOnce(batch, write, CHUNKS_AT_ONCE)
   }
 }

@@ -2,11 +2,14 @@
 import { noteBulk } from '../../protocols/engine-flags.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
+import { inWorker } from '../files/workers/pack-pool.ts'
 import { toPromise } from '../images/answer-promise.ts'
 import type { FrameForm, ManifestDraft, StoredPatch } from '../images/chunk-store.ts'
 import type { Hold } from '../images/chunks-in-use.ts'
-import { dataBytesOf, groupOf, isZeroGroup, type Manifest } from '../images/manifest.ts'
+import { isWorthLanding, type Land, type Landing } from '../images/landing.ts'
+import { chunkLength, dataBytesOf, groupOf, isZeroGroup, type Manifest } from '../images/manifest.ts'
 import type { DiskSize } from '../images/merkle.ts'
+import { type Chain, movable } from '../images/patch.ts'
 import type { Stores } from './backups.ts'
 
 /** The operations on this peer's images. All of them throw GodwitError on failure. */
@@ -20,41 +23,51 @@ export type LocalImages = {
   /** Returns the stored patch for each pair of chunks, as `ChunkStore.patches` does. */
   patches(pairs: readonly (readonly [ChunkId, ChunkId])[]): Promise<(StoredPatch | undefined)[]>
   has(ids: readonly ChunkId[]): Promise<boolean[]>
-  write(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<void>
   /**
-   * Starts a draft manifest, and returns its number. Until the draft is finished or dropped, no chunk that is looked up
+   * Starts to load an image, and returns the number of that load. Until the load is dropped, no chunk that is looked up
    * or written is garbage-collected.
    */
   begin(size: DiskSize, image: ImageId): Promise<number>
-  set(draft: number, index: number, hashes: Uint8Array): Promise<void>
-  /**
-   * Stores the draft that `begin` started as an image's manifest, and resolves once the manifest and its chunks are
-   * synced.
-   */
-  finish(draft: number): Promise<void>
-  /** Discards an incomplete manifest. It does nothing after `finish` has stored the manifest. */
-  drop(draft: number): Promise<void>
+  set(load: number, index: number, hashes: Uint8Array): Promise<void>
+  /** Stores the image's manifest, whose hashes are all set, and decides where its missing chunks go. */
+  open(load: number, missingCount: number): Promise<void>
+  /** Verifies and stores the chunk at `index` of the image. */
+  write(load: number, index: number, id: ChunkId, chain: Chain): Promise<void>
+  /** Resolves once the image's chunks are synced. */
+  sync(load: number): Promise<void>
+  drop(load: number): Promise<void>
+}
+
+type Load = {
+  readonly size: DiskSize
+  readonly hold: Hold
+  draft: ManifestDraft | undefined
+  landing?: Landing | undefined
 }
 
 /**
  * Implements `LocalImages` on this peer's stores.
- * @param ended Signals that the backup repository's child process has exited, which drops all its unfinished manifests.
+ * @param ended Signals that the backup repository's child process has exited, which drops all its loads.
  */
-export function localImages({ chunks, manifests }: Stores, ended?: AbortSignal): LocalImages {
-  const drafts = new Map<number, { readonly draft: ManifestDraft; readonly hold: Hold }>()
+export function localImages(
+  { chunks, manifests }: Stores,
+  ended?: AbortSignal,
+  landOf?: (image: ImageId) => Land | undefined,
+): LocalImages {
+  const loads = new Map<number, Load>()
   let last = 0
   const manifestOf = (image: ImageId) => toPromise<Manifest>((done) => manifests.get(image, done))
-  function draftOf(number: number): { draft: ManifestDraft; hold: Hold } {
-    const found = drafts.get(number)
+  function loadOf(number: number): Load {
+    const found = loads.get(number)
     if (found === undefined) throw new GodwitError({ code: 'CANCELLED', what: 'the reading of a backup' })
     return found
   }
   function drop(number: number): void {
-    drafts.get(number)?.draft.drop()
-    drafts.get(number)?.hold.release()
-    drafts.delete(number)
+    loads.get(number)?.draft?.drop()
+    loads.get(number)?.hold.release()
+    loads.delete(number)
   }
-  ended?.addEventListener('abort', () => drafts.keys().forEach(drop))
+  ended?.addEventListener('abort', () => loads.keys().forEach(drop))
 
   return {
     async sizeOf(image) {
@@ -69,24 +82,40 @@ export function localImages({ chunks, manifests }: Stores, ended?: AbortSignal):
     sizes: (ids) => toPromise((done) => chunks.sizes(ids, done)),
     patches: async (pairs) => (chunks.patches ? toPromise((done) => chunks.patches?.(pairs, done)) : []),
     has: (ids) => toPromise((done) => chunks.has(ids, done)),
-    write(id, frame, chunkBytes) {
-      // The message that has brought the frame is left to the garbage collector.
-      noteBulk(chunkBytes, { leavesGarbage: true })
-      return toPromise((done) => chunks.write(id, frame, chunkBytes, done))
-    },
     async begin(size, image) {
       const draft = await toPromise<ManifestDraft>((done) => manifests.begin(size, image, done))
-      drafts.set(++last, { draft, hold: chunks.hold() })
+      loads.set(++last, { size, draft, hold: chunks.hold() })
       if (ended?.aborted) drop(last)
       return last
     },
-    set: async (number, index, hashes) => draftOf(number).draft.set(index, hashes),
-    async finish(number) {
-      await toPromise<void>((done) => chunks.sync(done, draftOf(number).hold))
-      const { draft, hold } = draftOf(number)
-      drafts.delete(number)
-      await toPromise<Manifest>((done) => draft.finish(done)).finally(() => hold.release())
+    set: async (number, index, hashes) => loadOf(number).draft?.set(index, hashes),
+    async open(number, missingCount) {
+      const load = loadOf(number)
+      const { draft } = load
+      load.draft = undefined
+      const manifest = await toPromise<Manifest>((done) => draft?.finish(done))
+      const land = isWorthLanding(manifest, missingCount) ? landOf?.(manifest.image) : undefined
+      if (land !== undefined) load.landing = await new Promise((done) => land(manifest, done))
     },
+    async write(number, index, id, chain) {
+      const { landing, size } = loadOf(number)
+      const chunkBytes = chunkLength(size, index)
+      // The message that has brought the chain is left to the garbage collector.
+      noteBulk(chunkBytes, { leavesGarbage: true })
+      if (landing?.isOpen === true) return toPromise((done) => landing.write(index, id, chain, done))
+      const frame = await frameOf(id, chain)
+      return toPromise((done) => chunks.write(id, frame, chunkBytes, done))
+    },
+    sync: (number) => toPromise((done) => chunks.sync(done, loadOf(number).hold)),
     drop: async (number) => drop(number),
   }
+}
+
+/** Returns a chunk as one compressed frame. */
+async function frameOf(id: ChunkId, chain: Chain): Promise<Uint8Array> {
+  if (chain.length === 1) return chain[0] as Uint8Array
+  const { chains, transfer } = movable([chain])
+  const [frame] = await inWorker('rebuild', { id, chain: chains.flat(), form: 'compressed' }, transfer)
+  if (frame === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
+  return frame
 }

@@ -6,9 +6,9 @@
  */
 import { inWorker } from '../files/workers/pack-pool.ts'
 import { HASH_BYTES } from '../images/merkle.ts'
-import type { Chain } from '../images/patch.ts'
+import { type Chain, movable } from '../images/patch.ts'
 import { isZeroHash } from '../images/runs.ts'
-import { linksOf, movable, readChains } from './chains.ts'
+import { linksOf, readChains } from './chains.ts'
 import type { LocalImages } from './local-images.ts'
 import { ifDamaged } from './objects.ts'
 import type { Reader } from './packs.ts'

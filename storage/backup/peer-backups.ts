@@ -14,12 +14,14 @@
 import { hash, randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
+import type { ImageId } from '../../protocols/ids.ts'
 import { Shaper } from '../../protocols/libp2p/shaper.ts'
 import { PLACE_SILENT_MS } from '../../protocols/limits.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { Child } from '../files/workers/child.ts'
 import { capHandlers } from '../files/import/outside-rate.ts'
 import { answer } from '../images/answer-promise.ts'
+import type { Land } from '../images/landing.ts'
 import { type Backups, SILENT_PHASE, silentPlace, type Stores, type Task } from './backups.ts'
 import { type LocalImages, localImages } from './local-images.ts'
 import { unusable } from './objects.ts'
@@ -150,7 +152,7 @@ class PlaceProcess {
 
   constructor(terms: PlaceTerms, stores: Stores, shaper: Shaper, onExit: (isClean: boolean) => void) {
     const ended = new AbortController()
-    const images = localImages(stores, ended.signal)
+    const images = localImages(stores, ended.signal, (image) => this.#landOf(image))
     this.#place = terms.place
     this.#child = new Child({
       file: new URL('place-process.ts', import.meta.url),
@@ -224,6 +226,11 @@ class PlaceProcess {
     const timer = setTimeout(() => this.#kill(), this.isSilent ? 0 : CLOSE_MS)
     await Promise.race([this.#child.exited, this.#killed.promise])
     clearTimeout(timer)
+  }
+
+  #landOf(image: ImageId): Land | undefined {
+    return this.#open.values().find(({ task }) => task?.landings?.images.includes(image))?.task?.landings
+      ?.land
   }
 
   #progress(id: number, figures: Figures): void {

@@ -2,7 +2,7 @@
 import { mapAtOnce } from '../../protocols/at-once.ts'
 import type { Task, Verified } from './backups.ts'
 import type { Blob, Pack } from './blob-table.ts'
-import { readChains, rebuild } from './chains.ts'
+import { readChains, yieldsChunk } from './chains.ts'
 import { isDamage } from './objects.ts'
 import type { Index } from './pack-index.ts'
 import { type Reader, suspectName } from './packs.ts'
@@ -30,7 +30,7 @@ export async function verify(
   for await (const batch of readChains(reader, byFamily(index, isNeeded))) {
     await mapAtOnce(batch, async ({ blob, chain, row }) => {
       task.signal.throwIfAborted()
-      if (chain === undefined || (await rebuild(blob.id.toString('hex'), chain, false)) === undefined)
+      if (chain === undefined || !(await yieldsChunk(blob.id.toString('hex'), chain)))
         culprits[row] = index.blobs.find(blob.id) + 1
       for (let link: number | undefined = row; link !== undefined && isCounted[link] === 0;) {
         isCounted[link] = 1

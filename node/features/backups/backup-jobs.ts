@@ -1,10 +1,12 @@
 /** Holds the helpers that all backup jobs share. */
+import { imagesOf } from '../../../protocols/disk-state.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import type { Backup, Task } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { JobKind } from '../../rpc/job-kinds.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
+import { poolIn } from '../../vm/pools.ts'
 import { usePoint } from '../points/point-jobs.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context } from './context.ts'
@@ -35,9 +37,20 @@ export function taskOf(job: Job, stop = new AbortController()): Task {
 /**
  * Reads a backup into this peer's store, within its quota. All data of the backup's recovery point stays there until
  * the job ends.
+ * @param isForNewVm Whether a VM of this site is made of the backup next. Its disks are then written at once as base
+ * files. If the VM goes to another host, the store keeps those files for as long as their chunks are needed.
  */
-export function* readBackup(context: Context, job: Job, place: string, backup: Backup): Routine {
+export function* readBackup(
+  context: Context,
+  job: Job,
+  place: string,
+  backup: Backup,
+  isForNewVm = false,
+): Routine {
   usePoint(context, job, backup.point)
+  const files = isForNewVm ? context.ports.drivers.disks.landings?.(poolIn(backup.point)) : undefined
+  job.atEnd(() => files?.release())
+  const landings = files && { images: imagesOf(backup.point.disks), land: files.land }
   const full = new AbortController()
   let exceeded: Failure | undefined
   const watch = context.retention.quota.watch(`the backup of ${backup.point.name}`, (failure) => {
@@ -49,7 +62,7 @@ export function* readBackup(context: Context, job: Job, place: string, backup: B
     job.progress(figures)
   }
   try {
-    const task = { ...taskOf(job, full), progress }
+    const task = { ...taskOf(job, full), progress, landings }
     const loaded = yield* attempt(repositoryAt(context, place).load(backup, task))
     if (!loaded.ok) refuse(exceeded ?? loaded.failure)
   } finally {

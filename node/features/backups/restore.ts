@@ -53,7 +53,7 @@ function* restore(
   if (as !== undefined) {
     refuseIf(whyNotNamed(context, as))
     return yield* startVmJob(context, 'backup-restore', subject, function* (job) {
-      yield* readBackup(context, job, path, chosen.backup)
+      yield* readBackup(context, job, path, chosen.backup, true)
       return yield* createFrom(context, job, point, { as, isolated: true, start })
     })
   }
@@ -63,7 +63,8 @@ function* restore(
   return yield* startVmJob(context, 'backup-restore', subject, function* (job) {
     if (ifGone && firstPlan.kind === 'in place') return leftAlone(context, firstPlan.vm)
     const fetched = ifGone ? yield* fetchReplica(context, job, params, point) : undefined
-    if (fetched === undefined) yield* readBackup(context, job, path, chosen.backup)
+    const isForNewVm = firstPlan.kind === 'new' && firstPlan.site.id === context.config.identity.site
+    if (fetched === undefined) yield* readBackup(context, job, path, chosen.backup, isForNewVm)
     // The plan is made again, because reading the backup may have taken hours.
     const plan = yield* planRestore(context, params, chosen)
     if (plan.kind === 'new') return yield* reviveAt(context, job, fetched ?? point, plan.site, params)

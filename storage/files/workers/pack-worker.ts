@@ -7,7 +7,7 @@ import { createHash, hash } from 'node:crypto'
 import { constants, zstdCompressSync, type ZstdOptions } from 'node:zlib'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { DeltaInput, StoredChunk } from '../../images/block-work.ts'
-import { chunkIdOf, pack, unpackSync } from '../../images/chunk-content.ts'
+import { chunkIdOf, pack } from '../../images/chunk-content.ts'
 import type { FrameForm } from '../../images/chunk-store.ts'
 import { rawFrame } from '../../images/raw-frame.ts'
 import { encodeDelta } from '../../images/delta.ts'
@@ -89,13 +89,13 @@ type Tasks = {
   readonly compare: (comparison: Comparison) => Compared
   readonly write: (job: { readonly file: number; readonly writes: readonly Writes[] }) => void
   /**
-   * Verifies a frame, and writes its content into a file. Returns undefined if the content does not match `id`. For a
+   * Verifies a chunk, and writes its content into a file. Returns undefined if the content does not match `id`. For a
    * sample, `frameBytes` is the size of a newly compressed frame.
    */
   readonly land: (chunk: {
     readonly file: number
     readonly id: ChunkId
-    readonly frame: Uint8Array
+    readonly chain: Chain
     readonly chunkBytes: number
     readonly position: number
     readonly isSample: boolean
@@ -187,11 +187,11 @@ const TASKS: Tasks = {
       free(each.data)
     }
   },
-  land: ({ chunkBytes, file, frame, id, isSample, position }) =>
-    freeing(unpackSync(id, frame, chunkBytes), (content) => {
-      if (content === undefined) return undefined
+  land: ({ chain, chunkBytes, file, id, isSample, position }) =>
+    freeing(rebuilt(id, chain), (content) => {
+      if (content?.length !== chunkBytes) return undefined
       writeAtSync(file, content, position)
-      const frameBytes = isSample ? freeing(pack(content), ({ length }) => length) : frame.length
+      const frameBytes = isSample ? freeing(pack(content), ({ length }) => length) : (chain[0]?.length ?? 0)
       return { frameBytes, fingerprints: fingerprintsOf(content) }
     }),
   compress({ content, level, dictionary }) {

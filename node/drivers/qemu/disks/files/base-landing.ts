@@ -1,5 +1,5 @@
 /**
- * Writes a base file from the chunks of a download as they arrive (storage/images/landing.ts):
+ * Writes a base file from the chunks of a download or a backup as they arrive (storage/images/landing.ts):
  *
  *   a chunk arrives ─▶ verified ─▶ written ─▶ the file is synced ─▶ the store refers to it
  *
@@ -34,6 +34,7 @@ import {
   dataBytesOf,
   type Manifest,
 } from '../../../../../storage/images/manifest.ts'
+import { type Chain, movable } from '../../../../../storage/images/patch.ts'
 import { keepReserve } from '../../../common/host-files.ts'
 import { turns } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
@@ -96,9 +97,9 @@ export class BaseLanding implements Landing {
     this.#run(() => this.#copyStored(() => this.isOpen)).catch(() => {})
   }
 
-  write(index: number, id: ChunkId, frame: Uint8Array, done: Done<void>): void {
+  write(index: number, id: ChunkId, chain: Chain, done: Done<void>): void {
     // A pool that hangs fails the call. The write still counts as running, because a worker has the file's descriptor.
-    const running = this.#run(() => this.#write(index, id, frame))
+    const running = this.#run(() => this.#write(index, id, chain))
     running.catch(() => {})
     const mount = this.#held.stores.chunks.files.mountOf(this.#pinned)
     answer(
@@ -160,11 +161,11 @@ export class BaseLanding implements Landing {
     }
   }
 
-  async #write(index: number, id: ChunkId, frame: Uint8Array): Promise<void> {
+  async #write(index: number, id: ChunkId, chain: Chain): Promise<void> {
     const chunkBytes = chunkLength(this.#manifest, index)
-    const isRaw = frame.length > chunkBytes
+    const isRaw = (chain[0]?.length ?? 0) > chunkBytes
     const isSample = isRaw && this.#rawCount++ % CHUNKS_PER_SAMPLE === 0
-    const frameBytes = await this.#put(index, id, frame, isSample)
+    const frameBytes = await this.#put(index, id, chain, isSample)
     if (isSample) this.#sampledShare = frameBytes / chunkBytes
     const wholeBytes = isRaw ? Math.ceil(this.#sampledShare * chunkBytes) : frameBytes
     const batch = (this.#batch ??= { chunks: [], held: this.#inTurn(() => this.#holdBatch()) })
@@ -212,17 +213,18 @@ export class BaseLanding implements Landing {
         if (copied++ % ROOM_CHUNKS === 0) await keepReserve(dirname(this.#partial))
         const id = ids[at] as ChunkId
         const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done, 'any'))
-        await this.#put(index, id, frame).finally(() => giveBack(frame))
+        await this.#put(index, id, [frame]).finally(() => giveBack(frame))
       }
     }
   }
 
   /** Verifies a chunk and writes it into the file. Returns the size of its frame. */
-  async #put(index: number, id: ChunkId, frame: Uint8Array, isSample = false): Promise<number> {
+  async #put(index: number, id: ChunkId, chain: Chain, isSample = false): Promise<number> {
     const chunkBytes = chunkLength(this.#manifest, index)
     const position = index * this.#manifest.chunkBytes
-    const chunk = { file: this.#file.fd, id, frame, chunkBytes, position, isSample }
-    const landed = await this.#held.workers.inWorker('land', chunk)
+    const { chains, transfer } = movable([chain])
+    const chunk = { file: this.#file.fd, id, chain: chains.flat(), chunkBytes, position, isSample }
+    const landed = await this.#held.workers.inWorker('land', chunk, transfer)
     if (landed === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
     this.#list?.set(index, landed.fingerprints)
     if (!isSet(this.#written, index)) this.#writtenCount++

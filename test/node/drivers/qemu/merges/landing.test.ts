@@ -1,9 +1,12 @@
-/** A download inside a site writes its chunks straight into the base of a disk, and the store holds them there. */
+/** A download inside a site, or a backup's restore, writes its chunks straight into the base of a disk, and the store holds them there. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { Landings } from '../../../../../node/drivers/disks.ts'
 import { mergeSizesOf } from '../../../../../node/drivers/qemu/disks/merging/policy.ts'
+import { load } from '../../../../../storage/backup/load.ts'
+import { localImages } from '../../../../../storage/backup/local-images.ts'
+import { readIndex } from '../../../../../storage/backup/pack-index.ts'
 import { frameKeys } from '../../../../../storage/files/chunks/frame-keys.ts'
 import { toPromise } from '../../../../../storage/images/answer-promise.ts'
 import { pack } from '../../../../../storage/images/chunk-content.ts'
@@ -13,6 +16,8 @@ import { chunkAt, type Manifest } from '../../../../../storage/images/manifest.t
 import { rawFrame } from '../../../../../storage/images/raw-frame.ts'
 import { realUntil } from '../../../../contracts/until.ts'
 import { noise } from '../../../../noise.ts'
+import { made, saved } from '../../../../storage/backup/repositories.ts'
+import { pointWith, TASK } from '../../../../storage/backup/support.ts'
 import { folderOf } from '../../../../storage/folder.ts'
 import { applied, HeldHost, KIB, MIB, mibIn } from '../held-host.ts'
 import { vmNumber } from '../machines.ts'
@@ -47,7 +52,7 @@ async function destination(t: ExecutionContext, options = {}) {
     const landings = at.disks.landings?.(undefined) as Landings
     const landing = await new Promise<Landing | undefined>((done) => landings.land(manifest, done))
     const write = (index: number, frame = (index % 2 === 0 ? rawFrame : pack)(chunkOf(index))) =>
-      toPromise<void>((done) => landing?.write(index, idOf(index), frame, done))
+      toPromise<void>((done) => landing?.write(index, idOf(index), [frame], done))
     return { landing, write, release: () => landings.release() }
   }
   const missing = async (at = host): Promise<number[]> => {
@@ -87,6 +92,27 @@ test.serial('a merge into such a base keeps the image of a point whole', async (
   t.is(await host.merge(VM), 1)
   t.true((await host.contentOf(image)).equals(CONTENT))
   t.true((await host.contentOf(await host.point(VM))).equals(applied(CONTENT, writes)))
+})
+
+test.serial('a backup with patches is restored straight into a base', async (t) => {
+  const { bases, host } = await destination(t)
+  const { host: source, repository } = await made(t)
+  const changed = applied(CONTENT, [{ at: 300 * KIB, bytes: 8 * KIB, seed: 7 }])
+  const chunksIn = (disk: Buffer) =>
+    Array.from({ length: 34 }, (_, at) =>
+      at === 32 ? undefined : disk.subarray(at * CHUNK, (at + 1) * CHUNK),
+    )
+  await saved(repository, source, await pointWith(source, chunksIn(CONTENT), CHUNK, 1))
+  const backup = await saved(repository, source, await pointWith(source, chunksIn(changed), CHUNK, 2))
+  t.true(backup.addedBytes < CHUNK / 4)
+  const { image } = backup.images[0]!
+  const { land } = host.disks.landings?.(undefined) as Landings
+  const local = localImages(host, undefined, () => land)
+  await load({ repository, index: await readIndex(repository) }, local, backup, TASK)
+  t.true((await host.contentOf(image)).equals(changed))
+  await host.prepare(VM, image)
+  t.true(readFileSync(join(bases, `${image}.raw`)).equals(changed))
+  t.true(mibIn(join(host.folder, 'chunks', 'segments')) < 0.1)
 })
 
 test.serial('a chunk that does not match its id is neither written nor held', async (t) => {
