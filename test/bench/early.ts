@@ -6,11 +6,12 @@
  *   qemu       stock QEMU streams a compressed qcow2 file over NBD                  early/stock.ts
  *   early      `vm failover --early`                                                early/ours.ts
  *   recorded   the same, after a drill has recorded the order of the boot's reads   early/ours.ts
+ *   command    three more such starts, each until its command returns               early/ours.ts
  *   faults     a small guest commits rows through cuts, kills and power cuts        early/faults.ts
  */
 import { grownServerImage } from '../guest/server-image.ts'
 import { findMeans } from '../lab/link.ts'
-import { type Bench, lower, type Options, type Row } from './bench.ts'
+import { type Bench, lower, median, type Options, type Row } from './bench.ts'
 import { measureFaults } from './early/faults.ts'
 import { measureOurs } from './early/ours.ts'
 import { type Boot, describeBoot, LINK } from './early/setting.ts'
@@ -23,6 +24,8 @@ const BOOTS = ['local', 'qemu', 'early', 'recorded'] as const
 type BootName = (typeof BOOTS)[number]
 type Boots = Partial<Record<BootName, Boot>>
 
+const COMMANDS = ['command', 'command', 'command'] as const
+const COMMAND_S = { must: 8, aim: 3 }
 const OVER_QEMU = { must: 0.8, aim: 0.4 }
 const OVER_LOCAL_S = { early: { must: 90, aim: 45 }, recorded: { must: 45, aim: 15 } }
 
@@ -36,7 +39,9 @@ export const early: Bench = async (options) => {
   if (!Number.isInteger(gib) || gib < 0) throw new Error('--gib needs a whole number')
   const isChosen = (name: string): boolean => only.split(',').some((each) => name.startsWith(each))
 
-  const rows = bootRows(await measureBoots(BOOTS.filter(isChosen), gib, print))
+  const { boots, commandsS } = await measureBoots([...COMMANDS, ...BOOTS].filter(isChosen), gib, print)
+  const rows = bootRows(boots)
+  if (commandsS.length > 0) rows.push(lower('command', 'command_s', median(commandsS), 's', COMMAND_S))
   if (isChosen('faults')) rows.push(...(await measureFaults(FAULTS[size], print)))
   const note =
     `netns+${means.kind}; the server has ${gib} GiB of tables, 512 MiB, one CPU under TCG and no NIC; ` +
@@ -45,23 +50,25 @@ export const early: Bench = async (options) => {
 }
 
 async function measureBoots(
-  names: readonly BootName[],
+  names: readonly (BootName | 'command')[],
   gib: number,
   print: Options['print'],
-): Promise<Boots> {
-  if (names.length === 0) return {}
+): Promise<{ boots: Boots; commandsS: number[] }> {
+  const boots: Boots = {}
+  const commandsS: number[] = []
+  if (names.length === 0) return { boots, commandsS }
   print(`the server with ${gib} GiB of tables is built, unless it is cached`)
   const image = await grownServerImage(gib)
-  const boots: Boots = {}
-  const keep = (name: BootName, boot: Boot): void => {
-    boots[name] = boot
-    print(`${name}: ${describeBoot(boot)}`)
+  const keep = (name: BootName | 'command', boot: Boot): void => {
+    if (name === 'command') commandsS.push(boot.seconds)
+    else boots[name] = boot
+    print(`${name}: ${name === 'command' ? `${boot.seconds.toFixed(1)} s` : describeBoot(boot)}`)
   }
   if (names.includes('local')) keep('local', await bootLocally(image))
   if (names.includes('qemu')) keep('qemu', await bootStreaming(image))
-  const ours = names.filter((name) => name === 'early' || name === 'recorded')
+  const ours = names.filter((name) => name !== 'local' && name !== 'qemu')
   if (ours.length > 0) for await (const [name, boot] of measureOurs(image, ours, print)) keep(name, boot)
-  return boots
+  return { boots, commandsS }
 }
 
 /** A comparison is left out unless both of its boots were measured. */

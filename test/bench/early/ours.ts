@@ -25,7 +25,7 @@ import {
   untilCommit,
 } from './setting.ts'
 
-type Name = 'early' | 'recorded'
+type Name = 'command' | 'early' | 'recorded'
 type Print = (line: string) => void
 
 const VM = 'db'
@@ -40,17 +40,19 @@ const HEALTH = [
   '0',
 ]
 
+/** @param chosen Each `command` is a further start of which only the command is timed. */
 export async function* measureOurs(
   image: string,
   chosen: readonly Name[],
   print: Print,
 ): AsyncGenerator<[Name, Boot]> {
-  const hosts = new Hosts(await openLans(['vault', 'home'], chosen))
+  const hostNames = chosen.map((name, at) => `${name}${at}`)
+  const hosts = new Hosts(await openLans(['vault', 'home'], hostNames))
   try {
     const vault = await hosts.add('origin', 'vault')
     const home = await hosts.add('origin', 'home')
-    const spares = new Map<Name, Peer>()
-    for (const name of chosen) spares.set(name, await hosts.add('far', name))
+    const spares: [Name, Peer][] = []
+    for (const [at, name] of chosen.entries()) spares.push([name, await hosts.add('far', `${name}${at}`)])
     await hosts.mesh.form(...hosts.mesh.peers)
     await hosts.type(vault, `image import server ${image}`)
     print('the image is imported')
@@ -67,7 +69,7 @@ export async function* measureOurs(
         )
         print('the drill has ended')
       }
-      yield [name, await failOver(hosts, id, spare)]
+      yield [name, await failOver(hosts, id, spare, name !== 'command')]
       await lose(hosts, spare)
     }
   } catch (error) {
@@ -108,7 +110,7 @@ async function lose(hosts: Hosts, peer: Peer): Promise<void> {
 }
 
 /** Starts a fork, so that the original VM stays lost and can fail over again. */
-async function failOver(hosts: Hosts, id: string, spare: Peer): Promise<Boot> {
+async function failOver(hosts: Hosts, id: string, spare: Peer, boots: boolean): Promise<Boot> {
   const { lab, mesh } = hosts
   const line = `vm failover ${id} --as ${VM} --to ${spare.name} --yes --early`
   // A failover is refused until the host counts as lost. That wait is not part of the boot.
@@ -127,6 +129,7 @@ async function failOver(hosts: Hosts, id: string, spare: Peer): Promise<Boot> {
   const machines = join(spare.folder, 'machines')
   const [fork] = names(machines)
   if (fork === undefined) throw new Error(`the failover has started no guest on ${spare.name}`)
+  if (!boots) return { seconds: startedS, guestCpuS: 0, startedS }
   const booting = new AbortController()
   const pauses = watchPauses(hosts, spare, fork, booting.signal)
   await untilCommit(join(machines, fork, 'serial.log')).finally(() => booting.abort())
