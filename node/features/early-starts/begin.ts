@@ -77,6 +77,8 @@ function* tryToBegin(
   const { incomplete } = host.retention
   if (driverOf(specOf(vm)) !== QEMU) return 'a container cannot start early'
   const images = new Set(vm.disks.map(({ image }) => image).filter((image) => image !== BLANK.image))
+  // A failover has begun the early start already when the VM's host makes the disks.
+  if (images.values().every((image) => incomplete.has(image))) return undefined
   // Known holders count the chunks of new images while the manifests are on their way. Both take seconds.
   const newImages = [...images].filter((image) => !host.ports.manifests.has(image))
   const asking = yield* spawn(askToHold(host, vm, holders, newImages))

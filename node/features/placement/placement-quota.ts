@@ -6,6 +6,7 @@ import { missingOf, type Missing } from '../../../migration/availability/missing
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../../protocols/limits.ts'
+import { ok } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Host } from '../../placement/filters.ts'
 import type { Placement } from '../../placement/place.ts'
@@ -45,7 +46,11 @@ export const PLACEMENT_QUOTA = {
   *'image.room'({ retention, ports }, { params: { what, images, pool } }) {
     let bytes = 0
     for (const { image, dataBytes } of images) {
-      const missing = yield* attempt(missingBytes(ports, image))
+      // An early start has just counted the image's chunks, which takes seconds.
+      const counted = retention.incomplete.markOf([image])
+      const missing = counted
+        ? ok(counted.totalBytes - counted.doneBytes)
+        : yield* attempt(missingBytes(ports, image))
       // Without its manifest, all data of the image counts as missing.
       bytes += missing.ok ? missing.value : dataBytes
     }

@@ -10,6 +10,7 @@
  */
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
+import { noteBulk } from '../../../protocols/engine-flags.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { failed, must, ok, type Done, type Outcome } from '../../../protocols/outcome.ts'
 import { toPromise } from '../../images/answer-promise.ts'
@@ -83,6 +84,8 @@ const UNINDEXED_MAX = 4_096
  * written next.
  */
 const ABSENT_MAX = 16_384
+/** The memory that the look-up of one chunk allocates, roughly. */
+const LOOKUP_BYTES = 1_024
 /**
  * The number of received frames that are verified at once. That is half of libuv's threads, so that Raft's fsync never
  * queues behind them.
@@ -246,6 +249,7 @@ class SegmentedChunkStore implements FileChunkStore {
 
   has(ids: readonly ChunkId[], done: Done<boolean[]>): void {
     this.#answer(done, async () => {
+      noteBulk(ids.length * LOOKUP_BYTES)
       const checkpoints = this.#checkpoints
       const held = await this.chains.areWhole(ids)
       // The absence of chunks is cached only if no checkpoint of the chunk index ran meanwhile. Only then are all
