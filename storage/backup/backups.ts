@@ -27,8 +27,16 @@ export type Task = {
    * task resumes.
    */
   readonly onWait?: (site: string) => void
-  /** Lets a load write the chunks of these images straight into their base files. */
-  readonly landings?: { readonly images: readonly ImageId[]; readonly land: Land } | undefined
+  readonly intake?: Intake
+}
+
+/** Says where a load may put the chunks of these images. */
+export type Intake = {
+  readonly images: readonly ImageId[]
+  /** Begins a base file that takes the chunks in place of the store. */
+  readonly land: Land
+  /** Reserves room in the store until the load has ended. */
+  reserve(bytes: number, done: Done<void>): void
 }
 
 export type Login = {

@@ -1,13 +1,13 @@
 /**
  * Reads the images of a backup into this peer's store, each as a download does: first its manifest, and then the chunks
- * that the store lacks. So a second attempt resumes.
+ * that the store lacks. So a second attempt resumes, and an image without room is refused before its chunks are read.
  */
 import { mapAtOnce } from '../../protocols/at-once.ts'
 import { failureOf } from '../../protocols/errors.ts'
 import { sizeFault } from '../images/manifest.ts'
 import { PART_CHUNKS } from '../images/merkle.ts'
 import type { Task } from './backups.ts'
-import { readChains } from './chains.ts'
+import { linksOf, readChains } from './chains.ts'
 import type { LocalImages } from './local-images.ts'
 import { damaged } from './objects.ts'
 import type { Reader } from './packs.ts'
@@ -60,16 +60,23 @@ async function loadManifest(
   task: Task,
 ): Promise<Set<number>> {
   const groups = new Set<number>()
-  let missingCount = 0
+  const missing = { count: 0, frameBytes: 0 }
+  // A chunk that the image repeats is stored once.
+  const counted = new Uint8Array(reader.index.blobs.size)
   for (const group of image.groups.keys())
     for (const part of await partsOf(reader, image, group)) {
       task.signal.throwIfAborted()
       await local.set(number, part.first, part.part)
-      const { size } = await missingIn(local, part)
-      if (size > 0) groups.add(group)
-      missingCount += size
+      for (const row of rowsOf(reader, await missingIn(local, part))) {
+        groups.add(group)
+        if (counted[row] === 1) continue
+        counted[row] = 1
+        missing.count++
+        // A patched chunk is stored whole, and is then about as large as the chunk under its patches.
+        missing.frameBytes += linksOf(reader.index, row)[0]?.length ?? 0
+      }
     }
-  await local.open(number, missingCount)
+  await local.open(number, missing)
   return groups
 }
 
@@ -85,6 +92,9 @@ async function missingIn(local: LocalImages, { first, part }: Part): Promise<Map
   return new Map(indexes.entries().filter((_, at) => !held[at]))
 }
 
+const rowsOf = (reader: Reader, missing: ReadonlyMap<string, number>): Iterable<number> =>
+  missing.keys().map((id) => rowOf(reader, Buffer.from(id, 'hex')))
+
 async function loadChunks(
   reader: Reader,
   local: LocalImages,
@@ -93,8 +103,7 @@ async function loadChunks(
   task: Task,
 ): Promise<void> {
   const missing = await missingIn(local, part)
-  const rows = missing.keys().map((id) => rowOf(reader, Buffer.from(id, 'hex')))
-  for await (const batch of readChains(reader, rows)) {
+  for await (const batch of readChains(reader, rowsOf(reader, missing))) {
     task.signal.throwIfAborted()
     const write = async ({ blob, chain }: (typeof batch)[number]): Promise<void> => {
       if (chain === undefined) throw changed(reader, blob)

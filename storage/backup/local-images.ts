@@ -6,11 +6,14 @@ import { inWorker } from '../files/workers/pack-pool.ts'
 import { toPromise } from '../images/answer-promise.ts'
 import type { FrameForm, ManifestDraft, StoredPatch } from '../images/chunk-store.ts'
 import type { Hold } from '../images/chunks-in-use.ts'
-import { isWorthLanding, type Land, type Landing } from '../images/landing.ts'
+import { isWorthLanding, type Landing } from '../images/landing.ts'
 import { chunkLength, dataBytesOf, groupOf, isZeroGroup, type Manifest } from '../images/manifest.ts'
 import type { DiskSize } from '../images/merkle.ts'
 import { type Chain, movable } from '../images/patch.ts'
-import type { Stores } from './backups.ts'
+import type { Intake, Stores } from './backups.ts'
+
+/** The number of an image's chunks that the store lacks, and the size of their frames. */
+export type Missing = { count: number; frameBytes: number }
 
 /** The operations on this peer's images. All of them throw GodwitError on failure. */
 export type LocalImages = {
@@ -29,8 +32,8 @@ export type LocalImages = {
    */
   begin(size: DiskSize, image: ImageId): Promise<number>
   set(load: number, index: number, hashes: Uint8Array): Promise<void>
-  /** Stores the image's manifest, whose hashes are all set, and decides where its missing chunks go. */
-  open(load: number, missingCount: number): Promise<void>
+  /** Stores the image's manifest, whose hashes are all set, and makes room for its missing chunks. */
+  open(load: number, missing: Missing): Promise<void>
   /** Verifies and stores the chunk at `index` of the image. */
   write(load: number, index: number, id: ChunkId, chain: Chain): Promise<void>
   /** Resolves once the image's chunks are synced. */
@@ -52,7 +55,7 @@ type Load = {
 export function localImages(
   { chunks, manifests }: Stores,
   ended?: AbortSignal,
-  landOf?: (image: ImageId) => Land | undefined,
+  intakeOf?: (image: ImageId) => Intake | undefined,
 ): LocalImages {
   const loads = new Map<number, Load>()
   let last = 0
@@ -89,13 +92,16 @@ export function localImages(
       return last
     },
     set: async (number, index, hashes) => loadOf(number).draft?.set(index, hashes),
-    async open(number, missingCount) {
+    async open(number, { count, frameBytes }) {
       const load = loadOf(number)
       const { draft } = load
       load.draft = undefined
       const manifest = await toPromise<Manifest>((done) => draft?.finish(done))
-      const land = isWorthLanding(manifest, missingCount) ? landOf?.(manifest.image) : undefined
-      if (land !== undefined) load.landing = await new Promise((done) => land(manifest, done))
+      const intake = intakeOf?.(manifest.image)
+      if (intake === undefined || count === 0) return
+      if (isWorthLanding(manifest, count))
+        load.landing = await new Promise((done) => intake.land(manifest, done))
+      if (load.landing === undefined) await toPromise<void>((done) => intake.reserve(frameBytes, done))
     },
     async write(number, index, id, chain) {
       const { landing, size } = loadOf(number)

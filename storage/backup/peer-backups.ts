@@ -21,8 +21,7 @@ import type { Done } from '../../protocols/outcome.ts'
 import { Child } from '../files/workers/child.ts'
 import { capHandlers } from '../files/import/outside-rate.ts'
 import { answer } from '../images/answer-promise.ts'
-import type { Land } from '../images/landing.ts'
-import { type Backups, SILENT_PHASE, silentPlace, type Stores, type Task } from './backups.ts'
+import { type Backups, type Intake, SILENT_PHASE, silentPlace, type Stores, type Task } from './backups.ts'
 import { type LocalImages, localImages } from './local-images.ts'
 import { unusable } from './objects.ts'
 import type { Work } from './place-process.ts'
@@ -152,7 +151,7 @@ class PlaceProcess {
 
   constructor(terms: PlaceTerms, stores: Stores, shaper: Shaper, onExit: (isClean: boolean) => void) {
     const ended = new AbortController()
-    const images = localImages(stores, ended.signal, (image) => this.#landOf(image))
+    const images = localImages(stores, ended.signal, (image) => this.#intakeOf(image))
     this.#place = terms.place
     this.#child = new Child({
       file: new URL('place-process.ts', import.meta.url),
@@ -228,9 +227,8 @@ class PlaceProcess {
     clearTimeout(timer)
   }
 
-  #landOf(image: ImageId): Land | undefined {
-    return this.#open.values().find(({ task }) => task?.landings?.images.includes(image))?.task?.landings
-      ?.land
+  #intakeOf(image: ImageId): Intake | undefined {
+    return this.#open.values().find(({ task }) => task?.intake?.images.includes(image))?.task?.intake
   }
 
   #progress(id: number, figures: Figures): void {

@@ -1,8 +1,8 @@
 /** Holds the helpers that all backup jobs share. */
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { refuse } from '../../../protocols/outcome.ts'
-import type { Backup, Task } from '../../../storage/backup/backups.ts'
+import { ok, refuse } from '../../../protocols/outcome.ts'
+import type { Backup, Intake, Task } from '../../../storage/backup/backups.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import type { JobKind } from '../../rpc/job-kinds.ts'
 import { type Job, type JobResult, startJob } from '../../toolkit/jobs/runner.ts'
@@ -48,12 +48,26 @@ export function* readBackup(
   isForNewVm = false,
 ): Routine {
   usePoint(context, job, backup.point)
+  const what = `the backup of ${backup.point.name}`
+  using reservations = new DisposableStack()
   const files = isForNewVm ? context.ports.drivers.disks.landings?.(poolIn(backup.point)) : undefined
   job.atEnd(() => files?.release())
-  const landings = files && { images: imagesOf(backup.point.disks), land: files.land }
+  const intake: Intake = {
+    images: backup.images.map(({ image }) => image),
+    land(manifest, done) {
+      if (files && imagesOf(backup.point.disks).includes(manifest.image)) files.land(manifest, done)
+      else done(undefined)
+    },
+    reserve: (bytes, done) =>
+      context.retention.quota.reserve(what, bytes, (room) => {
+        if (room.ok && reservations.disposed) room.value.release()
+        else if (room.ok) reservations.defer(() => room.value.release())
+        done(room.ok ? ok(undefined) : room)
+      }),
+  }
   const full = new AbortController()
   let exceeded: Failure | undefined
-  const watch = context.retention.quota.watch(`the backup of ${backup.point.name}`, (failure) => {
+  const watch = context.retention.quota.watch(what, (failure) => {
     exceeded = failure
     full.abort()
   })
@@ -62,7 +76,7 @@ export function* readBackup(
     job.progress(figures)
   }
   try {
-    const task = { ...taskOf(job, full), progress, landings }
+    const task = { ...taskOf(job, full), progress, intake }
     const loaded = yield* attempt(repositoryAt(context, place).load(backup, task))
     if (!loaded.ok) refuse(exceeded ?? loaded.failure)
   } finally {

@@ -1,6 +1,7 @@
 /** Chunks that are stored as patches: what they cost, and that their bases are kept, checked and replaced. */
 import { hash } from 'node:crypto'
 import test, { type ExecutionContext } from 'ava'
+import { failed } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { linksOf } from '../../../storage/backup/chains.ts'
 import { load } from '../../../storage/backup/load.ts'
@@ -46,6 +47,26 @@ async function restores(t: ExecutionContext, repository: Repository, backup: Bac
     disk.map(() => true),
   )
 }
+
+test('a load asks for the room of the missing chunks, and stores none without it', async (t) => {
+  const { host, repository } = await made(t)
+  await backUp(repository, host, [A, A], 1)
+  const backup = await backUp(repository, host, [B, B], 2)
+  const blank = await newHost(t)
+  const asked: number[] = []
+  const local = localImages(blank, undefined, (image) => ({
+    images: [image],
+    land: (_, done) => done(undefined),
+    reserve(bytes, done) {
+      asked.push(Math.round(bytes / CHUNK))
+      done(failed({ code: 'DISK_FULL', path: 'store' }))
+    },
+  }))
+  const loading = load({ repository, index: await readIndex(repository) }, local, backup, TASK)
+  await t.throwsAsync(loading, { message: /is full/ })
+  t.deepEqual(asked, [1])
+  t.deepEqual(await local.has([blobIdOf(B).toString('hex')]), [false])
+})
 
 test('a few changed blocks cost their size, and come back byte for byte after their bases were pruned', async (t) => {
   const { host, repository } = await made(t)

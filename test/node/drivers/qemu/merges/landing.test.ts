@@ -106,8 +106,9 @@ test.serial('a backup with patches is restored straight into a base', async (t) 
   const backup = await saved(repository, source, await pointWith(source, chunksIn(changed), CHUNK, 2))
   t.true(backup.addedBytes < CHUNK / 4)
   const { image } = backup.images[0]!
-  const { land } = host.disks.landings?.(undefined) as Landings
-  const local = localImages(host, undefined, () => land)
+  const { land } = host.disks.landings!(undefined)
+  const reserve = (): void => void t.fail('a base needs no room in the store')
+  const local = localImages(host, undefined, () => ({ images: [image], land, reserve }))
   await load({ repository, index: await readIndex(repository) }, local, backup, TASK)
   t.true((await host.contentOf(image)).equals(changed))
   await host.prepare(VM, image)
