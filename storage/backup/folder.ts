@@ -7,7 +7,7 @@
 import { link, mkdir, open, readdir, readFile, realpath, rename, rm, stat, unlink } from 'node:fs/promises'
 import { randomBytes } from 'node:crypto'
 import { dirname, join } from 'node:path'
-import { mapAtOnce } from '../../protocols/at-once.ts'
+import { mapAtOnce } from '../files/system/at-once.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { exists, fileFailure, PARTIAL, syncFolder, writeWhole } from '../files/system/durable.ts'
 import {

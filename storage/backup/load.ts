@@ -2,7 +2,7 @@
  * Reads the images of a backup into this peer's store, each as a download does: first its manifest, and then the chunks
  * that the store lacks. So a second attempt resumes, and an image without room is refused before its chunks are read.
  */
-import { mapAtOnce } from '../../protocols/at-once.ts'
+import { mapAtOnce } from '../files/system/at-once.ts'
 import { failureOf } from '../../protocols/errors.ts'
 import { sizeFault } from '../images/manifest.ts'
 import { PART_CHUNKS } from '../images/merkle.ts'

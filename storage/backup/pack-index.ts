@@ -6,7 +6,7 @@
  * Invariant: each read of the index lists the packs again. It builds on the previous read only if the sole change is
  * that packs and index objects were added.
  */
-import { mapAtOnce } from '../../protocols/at-once.ts'
+import { mapAtOnce } from '../files/system/at-once.ts'
 import { turns } from '../files/system/turns.ts'
 import { type Blobs, BlobTable, type Pack } from './blob-table.ts'
 import { type IndexFiles, inMemory } from './index-files.ts'

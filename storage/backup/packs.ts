@@ -2,7 +2,7 @@
  * Reads and writes blobs in packs. Each pack begins with the table of its blobs. pack-index.ts finds the pack that
  * holds a blob.
  */
-import { mapAtOnce } from '../../protocols/at-once.ts'
+import { mapAtOnce } from '../files/system/at-once.ts'
 import { u32 } from '../../protocols/big-endian.ts'
 import { type Blob, IS_PATCH, type Pack } from './blob-table.ts'
 import { damaged, type Range } from './objects.ts'

@@ -2,7 +2,7 @@
  * Implements the operations of backups.ts on one real folder or bucket. They run in that repository's child process
  * (place-process.ts).
  */
-import { mapAtOnce } from '../../protocols/at-once.ts'
+import { mapAtOnce } from '../files/system/at-once.ts'
 import type { Backup, Login, Named, Opening, Order, Renewal, Task } from './backups.ts'
 import type { Link } from './bucket-client.ts'
 import { GodwitError } from '../../protocols/errors.ts'

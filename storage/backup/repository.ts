@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
-import { mapAtOnce } from '../../protocols/at-once.ts'
+import { mapAtOnce } from '../files/system/at-once.ts'
 import { CLOCK_SET_MS, isPostdated } from '../../protocols/dates.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { imageId, name as siteName } from '../../protocols/ids.ts'

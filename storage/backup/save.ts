@@ -7,7 +7,7 @@
  * Invariant: it only adds objects, and the record comes last. After a kill the next backup uses the packs that were
  * written.
  */
-import { mapAtOnce } from '../../protocols/at-once.ts'
+import { mapAtOnce } from '../files/system/at-once.ts'
 import { contentOf } from '../../protocols/points.ts'
 import { WORKERS } from '../files/workers/pack-pool.ts'
 import { pack } from '../images/chunk-content.ts'

@@ -7,7 +7,7 @@
  * deleted if a record, a group or a part cannot be read, because the blobs that it needs are then unknown; nor if a
  * second listing shows a record that was not read.
  */
-import { mapAtOnce } from '../../protocols/at-once.ts'
+import { mapAtOnce } from '../files/system/at-once.ts'
 import { PARTIAL } from '../files/system/durable.ts'
 import type { Task } from './backups.ts'
 import type { Blob, Pack } from './blob-table.ts'

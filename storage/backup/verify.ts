@@ -1,5 +1,5 @@
 /** Reads all data that the given backups need, and checks each chunk against its id. */
-import { mapAtOnce } from '../../protocols/at-once.ts'
+import { mapAtOnce } from '../files/system/at-once.ts'
 import type { Task, Verified } from './backups.ts'
 import type { Blob, Pack } from './blob-table.ts'
 import { readChains, yieldsChunk } from './chains.ts'

@@ -4,7 +4,7 @@
  * Invariant: nothing changes before every document has been planned, and every loss confirmed. No plan deletes a VM
  * or a disk.
  */
-import { mapAtOnce } from '../../../protocols/at-once.ts'
+import { mapAtOnce } from '../../../storage/files/system/at-once.ts'
 import { digestOf } from '../../vm/spec/spec-digest.ts'
 import { envelopeOf, PARTIAL, printError, Refused, usage } from '../failures.ts'
 import { secretSealer } from '../credentials/secrets.ts'

@@ -1,5 +1,5 @@
 /** Compares a fleet's files with a published revision, and with the state of the fleet's sites. */
-import { mapAtOnce } from '../../../protocols/at-once.ts'
+import { mapAtOnce } from '../../../storage/files/system/at-once.ts'
 import { listed } from '../../base/text.ts'
 import type { Draft } from '../../features/fleets/rules/waves.ts'
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'

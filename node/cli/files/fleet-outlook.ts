@@ -2,7 +2,7 @@
  * Predicts which sites of a fleet could not host its VMs. Each site does a dry run of creating a stand-in VM with the
  * same requirements.
  */
-import { mapAtOnce } from '../../../protocols/at-once.ts'
+import { mapAtOnce } from '../../../storage/files/system/at-once.ts'
 import { listed } from '../../base/text.ts'
 import type { NewSpec } from '../../vm/spec/spec.ts'
 import { envelopeOf } from '../failures.ts'

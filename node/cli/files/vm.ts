@@ -3,7 +3,7 @@
  * an existing VM.
  */
 import { isAbsolute, join } from 'node:path'
-import { mapAtOnce } from '../../../protocols/at-once.ts'
+import { mapAtOnce } from '../../../storage/files/system/at-once.ts'
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { refuse } from '../../../protocols/outcome.ts'

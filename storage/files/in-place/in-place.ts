@@ -12,7 +12,7 @@
  * position.
  */
 import { type FileHandle, open } from 'node:fs/promises'
-import { mapAtOnce } from '../../../protocols/at-once.ts'
+import { mapAtOnce } from '../system/at-once.ts'
 import { free } from '../../../protocols/buffers.ts'
 import { noteBulk } from '../../../protocols/engine-flags.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'

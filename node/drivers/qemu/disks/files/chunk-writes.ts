@@ -1,5 +1,5 @@
 /** Writes chunks of an image into a disk that no guest uses, through a qemu-nbd process. */
-import { mapAtOnce } from '../../../../../protocols/at-once.ts'
+import { mapAtOnce } from '../../../../../storage/files/system/at-once.ts'
 import { noteBulk } from '../../../../../protocols/engine-flags.ts'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import { free } from '../../../../../protocols/buffers.ts'
