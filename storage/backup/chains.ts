@@ -71,7 +71,7 @@ async function readBatch(
 const keyOf = ({ pack, start }: Blob): string => `${pack}/${start}`
 
 /** Returns whether a chain (a whole chunk and the patches on top of it) yields the chunk `id`. */
-export async function yieldsChunk(id: string, chain: Chain): Promise<boolean> {
-  const { chains, transfer } = movable([chain])
-  return (await inWorker('rebuild', { id, chain: chains.flat(), form: 'none' }, transfer)).length > 0
+export async function yieldsChunk(id: string, frames: Chain): Promise<boolean> {
+  const { chain, transfer } = movable(frames)
+  return (await inWorker('rebuild', { id, chain, form: 'none' }, transfer)).length > 0
 }

@@ -1,10 +1,11 @@
 /** Lets a repository's child process (place-process.ts) read and write this peer's images. Each call is one message. */
+import { giveBack } from '../../protocols/buffers.ts'
 import { noteBulk } from '../../protocols/engine-flags.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { inWorker } from '../files/workers/pack-pool.ts'
 import { toPromise } from '../images/answer-promise.ts'
-import type { FrameForm, ManifestDraft, StoredPatch } from '../images/chunk-store.ts'
+import type { ManifestDraft, StoredPatch } from '../images/chunk-store.ts'
 import type { Hold } from '../images/chunks-in-use.ts'
 import { isWorthLanding, type Landing } from '../images/landing.ts'
 import { chunkLength, dataBytesOf, groupOf, isZeroGroup, type Manifest } from '../images/manifest.ts'
@@ -20,7 +21,9 @@ export type LocalImages = {
   sizeOf(image: ImageId): Promise<DiskSize & { readonly dataBytes: number }>
   /** Returns the chunk hashes in one group of the image's manifest, or `undefined` if the whole group is zeros. */
   group(image: ImageId, number: number): Promise<Buffer | undefined>
-  read(id: ChunkId, form?: FrameForm): Promise<Uint8Array>
+  read(id: ChunkId): Promise<Uint8Array>
+  /** Returns the patch from a stored or a given chunk to the chunk `id`. It is empty if they differ too much. */
+  compare(id: ChunkId, base: ChunkId | Chain): Promise<Uint8Array>
   /** Returns what each chunk takes as a compressed frame, which may be an estimate. */
   sizes(ids: readonly ChunkId[]): Promise<number[]>
   /** Returns the stored patch for each pair of chunks, as `ChunkStore.patches` does. */
@@ -60,6 +63,8 @@ export function localImages(
   const loads = new Map<number, Load>()
   let last = 0
   const manifestOf = (image: ImageId) => toPromise<Manifest>((done) => manifests.get(image, done))
+  // A chunk that is only compared need not be compressed first.
+  const readToCompare = (id: ChunkId) => toPromise<Uint8Array>((done) => chunks.read(id, done, 'any'))
   function loadOf(number: number): Load {
     const found = loads.get(number)
     if (found === undefined) throw new GodwitError({ code: 'CANCELLED', what: 'the reading of a backup' })
@@ -81,7 +86,18 @@ export function localImages(
       const manifest = await manifestOf(image)
       return isZeroGroup(manifest.hashes.tops, number) ? undefined : groupOf(manifest, number)
     },
-    read: (id, form) => toPromise((done) => chunks.read(id, done, form)),
+    read: (id) => toPromise((done) => chunks.read(id, done)),
+    async compare(id, base) {
+      const before = typeof base === 'string' ? [await readToCompare(base)] : base
+      const frames = [...before, await readToCompare(id)]
+      const { chain, transfer } = movable(frames)
+      frames.forEach(giveBack)
+      return inWorker(
+        'patchOn',
+        { base: { chain: chain.slice(0, -1) }, frame: chain.at(-1) as Uint8Array },
+        transfer,
+      )
+    },
     sizes: (ids) => toPromise((done) => chunks.sizes(ids, done)),
     patches: async (pairs) => (chunks.patches ? toPromise((done) => chunks.patches?.(pairs, done)) : []),
     has: (ids) => toPromise((done) => chunks.has(ids, done)),
@@ -118,10 +134,10 @@ export function localImages(
 }
 
 /** Returns a chunk as one compressed frame. */
-async function frameOf(id: ChunkId, chain: Chain): Promise<Uint8Array> {
-  if (chain.length === 1) return chain[0] as Uint8Array
-  const { chains, transfer } = movable([chain])
-  const [frame] = await inWorker('rebuild', { id, chain: chains.flat(), form: 'compressed' }, transfer)
+async function frameOf(id: ChunkId, frames: Chain): Promise<Uint8Array> {
+  if (frames.length === 1) return frames[0] as Uint8Array
+  const { chain, transfer } = movable(frames)
+  const [frame] = await inWorker('rebuild', { id, chain, form: 'compressed' }, transfer)
   if (frame === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
   return frame
 }

@@ -4,6 +4,7 @@
  */
 import { mapAtOnce } from '../files/system/at-once.ts'
 import { u32 } from '../../protocols/big-endian.ts'
+import { free } from '../../protocols/buffers.ts'
 import { type Blob, IS_PATCH, type Pack } from './blob-table.ts'
 import { damaged, type Range } from './objects.ts'
 import type { Index } from './pack-index.ts'
@@ -143,6 +144,7 @@ export class Packer {
     const table = Buffer.concat(this.#entries)
     const head = this.#repository.sealer.seal(packName(id), table)
     const content = Buffer.concat([u32(head.length), head, ...this.#sealed])
+    this.#sealed.forEach(free)
     ;[this.#entries, this.#sealed, this.#bytes] = [[], [], 0]
     await this.#writing
     this.#writing = this.#write({ id, bytes: content.length, isSuspect: false, table }, content)

@@ -4,9 +4,8 @@
  * Invariant: the chunk that a patch applies to is in the repository, and no pack file that is needed to rebuild that
  * chunk is known to be damaged.
  */
-import { inWorker } from '../files/workers/pack-pool.ts'
 import { HASH_BYTES } from '../images/merkle.ts'
-import { type Chain, movable } from '../images/patch.ts'
+import type { Chain } from '../images/patch.ts'
 import { isZeroHash } from '../images/runs.ts'
 import { linksOf, readChains } from './chains.ts'
 import type { LocalImages } from './local-images.ts'
@@ -101,8 +100,8 @@ function pays({ index }: Reader, row: number, patch: Uint8Array, wholeBytes: num
 }
 
 /**
- * Makes those patches of the chunks that are worth storing. The chunks and their bases are only compared, so the store
- * need not compress them first.
+ * Makes those patches of the chunks that are worth storing. The peer compares the chunks whose bases it has, so that only
+ * the patches reach this process. The other bases are read from the repository.
  */
 async function makePatches(reader: Reader, local: LocalImages, chunks: readonly Based[]): Promise<NewBlob[]> {
   if (chunks.length === 0) return []
@@ -110,38 +109,19 @@ async function makePatches(reader: Reader, local: LocalImages, chunks: readonly 
   const wanted = chunks
     .map((chunk, at) => ({ ...chunk, wholeBytes: sizes[at] ?? 0 }))
     .filter(({ wholeBytes }) => wholeBytes >= FRAME_BYTES_MIN)
-  const bases = await readBases(reader, local, new Set(wanted.map(({ row }) => row)))
-  const tried = wanted.filter(({ row }) => bases.has(row))
-  if (tried.length === 0) return []
-  const chainOf = async ({ id, row }: Based): Promise<Chain> => [
-    ...(bases.get(row) as Chain),
-    await local.read(id.toString('hex'), 'any'),
-  ]
-  const { chains, transfer } = movable(await Promise.all(tried.map(chainOf)))
-  const patches = await inWorker('patch', chains, transfer)
-  return tried.flatMap(({ base, id, row, wholeBytes }, at) => {
-    const frame = patches[at]
-    return frame && pays(reader, row, frame, wholeBytes) ? { id, frame, base } : []
-  })
-}
-
-/** Reads the base chunks of `rows`, and leaves out damaged bases. It prefers this peer's store, which saves a download. */
-async function readBases(
-  reader: Reader,
-  local: LocalImages,
-  rows: ReadonlySet<number>,
-): Promise<Map<number, Chain>> {
-  const bases = new Map<number, Chain>()
-  await Promise.all(
-    [...rows].map((row) =>
-      local.read(reader.index.blobs.at(row).id.toString('hex'), 'any').then(
-        (frame) => bases.set(row, [frame]),
-        () => {},
-      ),
+  const patches = await Promise.all(
+    wanted.map(({ base, id }) =>
+      local.compare(id.toString('hex'), base.toString('hex')).catch(() => undefined),
     ),
   )
-  const others = [...rows].filter((row) => !bases.has(row))
-  for await (const batch of readChains(reader, others))
-    for (const { chain, row } of batch) if (chain !== undefined) bases.set(row, chain)
-  return bases
+  const rows = new Set(wanted.flatMap(({ row }, at) => (patches[at] === undefined ? row : [])))
+  const bases = new Map<number, Chain | undefined>()
+  for await (const batch of readChains(reader, rows))
+    for (const { chain, row } of batch) bases.set(row, chain)
+  const blobs = wanted.map(async ({ base, id, row, wholeBytes }, at) => {
+    const chain = bases.get(row)
+    const frame = patches[at] ?? (chain && (await local.compare(id.toString('hex'), chain)))
+    return frame?.length && pays(reader, row, frame, wholeBytes) ? [{ id, frame, base }] : []
+  })
+  return (await Promise.all(blobs)).flat()
 }

@@ -144,15 +144,15 @@ function unpacked(frame: Uint8Array, chunkSize: number): Buffer | undefined {
 }
 
 /**
- * Copies the frames of these chains (each a base chunk with its patches) into one buffer that can be transferred to a
- * worker. Posting the frames directly would copy the whole underlying buffer of each.
+ * Copies the frames of a chain into one buffer that can be transferred to a worker. Posting the frames directly would
+ * copy the whole underlying buffer of each.
  */
-export function movable(chains: readonly Chain[]): { chains: Chain[]; transfer: ArrayBuffer[] } {
-  const room = Buffer.allocUnsafeSlow(chains.flat().reduce((sum, { length }) => sum + length, 0))
+export function movable(frames: Chain): { chain: Chain; transfer: ArrayBuffer[] } {
+  const room = Buffer.allocUnsafeSlow(frames.reduce((sum, { length }) => sum + length, 0))
   let at = 0
   const copy = (frame: Uint8Array): Uint8Array => {
     room.set(frame, at)
     return room.subarray(at, (at += frame.length))
   }
-  return { chains: chains.map((chain) => chain.map(copy)), transfer: [room.buffer] }
+  return { chain: frames.map(copy), transfer: [room.buffer] }
 }

@@ -111,11 +111,6 @@ type Tasks = {
   readonly fingerprints: (chunk: StoredChunk) => Uint8Array
   readonly seal: (chunk: { readonly id: ChunkId; readonly content: Uint8Array }) => readonly Uint8Array[]
   readonly press: (pressed: DeltaInput) => Uint8Array
-  /**
-   * Makes a patch (images/patch.ts) for each chain of compressed frames. A chain's last frame is the whole new chunk,
-   * and the frames before it make up the chunk to which the patch applies.
-   */
-  readonly patch: (chains: readonly Chain[]) => readonly (Uint8Array | undefined)[]
   /** Makes a patch from `base` to `frame`. Here and in `join`, the result is empty if too much of the chunk changes. */
   readonly patchOn: (job: { readonly base: PatchBase; readonly frame: Uint8Array }) => Uint8Array
   readonly join: (job: { readonly patches: readonly Uint8Array[]; readonly chunkBytes: number }) => Uint8Array
@@ -203,12 +198,6 @@ const TASKS: Tasks = {
   seal: ({ id, content }) => (chunkIdOf(content) === id ? [moved(pack(content))] : []),
   press: ({ literals, level, dictionary }) =>
     freeing(dictionary.map(storedContent), (contents) => moved(encodeDelta([literals], level, contents))),
-  patch(chains) {
-    const patches = chains.map((chain) =>
-      patchBetween({ chain: chain.slice(0, -1) }, chain.at(-1) as Uint8Array),
-    )
-    return patches.map((patch) => patch && moved(patch))
-  },
   patchOn: ({ base, frame }) => moved(patchBetween(base, frame)),
   join: ({ chunkBytes, patches }) => moved(joinedPatches(patches, chunkBytes)),
   content: ({ id, chain }) => moved(rebuilt(id, chain)),

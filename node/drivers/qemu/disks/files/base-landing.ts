@@ -219,11 +219,11 @@ export class BaseLanding implements Landing {
   }
 
   /** Verifies a chunk and writes it into the file. Returns the size of its frame. */
-  async #put(index: number, id: ChunkId, chain: Chain, isSample = false): Promise<number> {
+  async #put(index: number, id: ChunkId, frames: Chain, isSample = false): Promise<number> {
     const chunkBytes = chunkLength(this.#manifest, index)
     const position = index * this.#manifest.chunkBytes
-    const { chains, transfer } = movable([chain])
-    const chunk = { file: this.#file.fd, id, chain: chains.flat(), chunkBytes, position, isSample }
+    const { chain, transfer } = movable(frames)
+    const chunk = { file: this.#file.fd, id, chain, chunkBytes, position, isSample }
     const landed = await this.#held.workers.inWorker('land', chunk, transfer)
     if (landed === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
     this.#list?.set(index, landed.fingerprints)
