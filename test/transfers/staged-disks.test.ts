@@ -16,6 +16,7 @@ import { toPromise } from '../../storage/images/answer-promise.ts'
 import { differenceOf } from '../../storage/files/export/image-difference.ts'
 import type { ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
+import { markChunks } from '../../storage/images/mark.ts'
 import { until } from '../e2e/support.ts'
 import { vmNumber } from '../node/drivers/qemu/machines.ts'
 import { valueOf } from '../node/drivers/qemu/outcome.ts'
@@ -68,13 +69,21 @@ const prepare = (disks: QemuDisks, n: number, manifest: Manifest): Promise<DiskF
   toPromise((done: Done<DiskFile[]>) => disks.prepare(vmNumber(n), sourceOf(manifest), done))
 
 test.serial('VMs that come from one image share its base, and each has what it wrote', async (t) => {
-  const { disks, folder, image, isSame } = await hostIn(t, 48 * MIB + 512)
+  const { disks, folder, image, isSame, manifests } = await hostIn(t, 48 * MIB + 512)
   const base = await image('write -q -P 1 0 24M')
   const first = await image('write -q -P 2 1M 4k', 'write -q -z 2M 512k', 'write -q -P 3 40M 64k')
   const last = await image('write -q -P 4 1M 8k', `write -q -P 5 48M 512`)
   const other = await image('write -q -P 6 8M 1M')
   t.deepEqual(await differenceOf(base, first, 9), [4, 8, 9, 160])
   t.is(await differenceOf(base, first, 3), undefined)
+  // Only the base of an image with a name may serve another VM.
+  disks.upkeep?.follow({
+    sourcesOf: () => ({ vms: [], named: [base.image] }),
+    imagesByOwner: () => ({ own: [], others: [] }),
+    mark: (done) => markChunks(manifests, done),
+    discard: () => {},
+    freeSpace: (done) => done(),
+  })
 
   for (const each of [base, first, last]) await stage(disks, 1, each)
   const [one] = await prepare(disks, 1, last)
