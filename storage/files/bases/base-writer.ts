@@ -52,10 +52,12 @@ export type BaseOrder = DiskSize & {
 }
 
 /** The number of chunks that are written concurrently, besides the chunks that guests read. */
-const PARALLEL_CHUNKS = 2
+const PARALLEL_CHUNKS = 4
 /** The number of chunks (16 MiB) that are written between two checks of the free disk space. */
 const ROOM_CHUNKS = 64
 const ROOM_MS = 3_000
+/** The number of chunks (128 MiB) that are synced together. */
+const SYNC_CHUNKS = 512
 /**
  * The longest wait of a read for chunks that have not arrived. QEMU answers no command that has to wait for such a read,
  * whereas an error makes it pause the guest and repeat the read later.
@@ -140,12 +142,21 @@ export class BaseWriter {
     if (ahead !== undefined) await this.#writeAhead(ahead)
     while (this.#order.contentMap !== undefined && !this.#places.isComplete) await this.#moreKnown()
     let next = 0
+    let synced = Promise.resolve()
+    // The disk takes one stretch while the next is verified. Linux would otherwise leave all of it to the final sync.
+    const syncBehind = (): Promise<void> => {
+      const earlier = synced
+      synced = earlier.then(() => this.#file.datasync())
+      synced.catch(() => {})
+      return earlier
+    }
     const work = async (): Promise<void> => {
       while (next < this.#order.content) {
         const at = next++
         while (at >= this.#places.count) await this.#moreKnown()
         const { index } = this.#places.at(at)
         if (at % ROOM_CHUNKS === 0) await this.#waitForRoom()
+        if (at % SYNC_CHUNKS === SYNC_CHUNKS - 1) await syncBehind()
         for (;;) {
           await this.#contentOf(index)
           if (this.#isWritten(index)) break
@@ -154,6 +165,7 @@ export class BaseWriter {
       }
     }
     await Promise.all(Array.from({ length: PARALLEL_CHUNKS }, work))
+    await synced
     await this.#file.sync()
     await rename(this.#order.partial, this.#order.path)
     await syncFolder(dirname(this.#order.path))
