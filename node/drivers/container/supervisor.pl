@@ -343,9 +343,12 @@ sub clean_up {
     1 while relay_output($member);
   }
   unmount_all();
-  # The storage daemon stores its bitmaps now.
-  kill 'TERM', keys %helpers;
-  waitpid $_, 0 for keys %helpers;
+  # The storage daemon stores its bitmaps now. That of QEMU 10 now and then sleeps on after the signal, so the signal is repeated.
+  for (my $naps = 0; %helpers; $naps++) {
+    kill 'TERM', keys %helpers if $naps % 50 == 0;
+    nap(0.002);
+    waitpid($_, 1) and delete $helpers{$_} for keys %helpers;
+  }
 }
 
 # The keeper's shell has left these ignored, which the container would inherit.

@@ -286,6 +286,26 @@ test.serial('it starts again after the store has dropped its image', async (t) =
   t.is(await host.sh(machine, 'hostname'), 'web')
 })
 
+test.serial('it shuts down although its storage daemon misses a signal', async (t) => {
+  const bin = mkdtempSync(join(folder, 'bin-'))
+  const { PATH } = process.env
+  const real = execFileSync('sh', ['-c', 'command -v qemu-storage-daemon'], { encoding: 'utf8' }).trim()
+  const deaf = `#!/usr/bin/perl
+my $pid = fork || exec '${real}', @ARGV;
+my $signals;
+$SIG{TERM} = sub { kill 'TERM', $pid if $signals++ };
+1 until waitpid($pid, 0) > 0;
+exit $? >> 8;`
+  writeFileSync(join(bin, 'qemu-storage-daemon'), deaf, { mode: 0o755 })
+  process.env['PATH'] = `${bin}:${PATH}`
+  t.teardown(() => void (process.env['PATH'] = PATH))
+  const host = await hostOf(t)
+  const machine = await host.machine(running('exec /counter'))
+  await host.start(machine)
+  await toPromise((done) => host.driver().guests.powerOff(machine.vm, 10_000, done))
+  t.is(await endOf(host), 'shutdown')
+})
+
 test.serial('a second data folder does not start the same container', async (t) => {
   const host = await hostOf(t)
   const other = await hostOf(t)
