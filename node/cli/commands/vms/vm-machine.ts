@@ -31,7 +31,6 @@ import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 import { enqueueChanges, lastSeen, QUEUE_FLAGS, queueFor } from '../../queue.ts'
 import { CONTAINER_FLAGS, containerOf, SIDECAR_FLAG } from './container-flags.ts'
 import { failureOf, GodwitError } from '../../../../protocols/errors.ts'
-import { withoutNic } from '../../../vm/mac.ts'
 import { withIsoImages } from '../../iso-files.ts'
 import { mayDestroy } from '../../../rpc/exact-names.ts'
 import { confirmedChanges } from '../../losses.ts'
@@ -329,18 +328,20 @@ async function cardsOf(session: Session, read: Read): Promise<readonly Nic[] | u
   if (removed !== undefined && session.list('nic').length > 0)
     usage('--nic and --remove-nic exclude each other')
   const listed = isWithout ? [] : nicsOf(session)
-  const written = removed === undefined ? listed : cardsWithout(removed, await read())
+  const written = removed === undefined ? listed : await cardsWithout(removed, await read())
   if (forwards.length === 0) return written
   const nics = written ?? (await read()).spec.nics
   if (forwards.join() !== NONE) return withForwards(nics, forwards)
   return nics.map((card) => ({ ...card, forwards: undefined }))
 }
 
-function cardsWithout(typed: string, { spec: { nics }, vm }: Answer<'vm.show'>): Nic[] {
+async function cardsWithout(typed: string, { spec: { nics }, vm }: Answer<'vm.show'>): Promise<Nic[]> {
   if (!/^\d+$/.test(typed) || Number(typed) >= nics.length)
     usage(
       `--remove-nic ${typed}: ${vm.name} has no such NIC; NICs are counted from 0`,
       `godwit vm show ${vm.name}`,
     )
+  // This is loaded on demand, because node:crypto would add 6 ms to the start of every command.
+  const { withoutNic } = await import('../../../vm/mac.ts')
   return withoutNic(vm.id, nics, Number(typed))
 }
