@@ -112,7 +112,10 @@ export class Rig {
     const busy = { afterS: 0, cpuS: machineSeconds() }
     const restS = REST_S[this.size === 'tiny' ? 'tiny' : 'linux']
     for (let second = 1; second <= busy.afterS + restS; second++) {
-      if (second > AFTER_S_MAX) throw new Error('the machine does not come to rest')
+      if (second > AFTER_S_MAX)
+        throw new Error(
+          `the machine does not come to rest:\n${await shell('top -bcn2 -w 200 | grep -A6 PID | tail -7')}`,
+        )
       const before = machineSeconds()
       await sleep(1_000)
       const cpuS = machineSeconds()
