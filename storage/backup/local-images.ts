@@ -14,7 +14,7 @@ import { type Chain, movable } from '../images/patch.ts'
 import type { Intake, Stores } from './backups.ts'
 
 /** The number of an image's chunks that the store lacks, and the size of their frames. */
-export type Missing = { count: number; frameBytes: number }
+type Missing = { count: number; frameBytes: number }
 
 /** The operations on this peer's images. All of them throw GodwitError on failure. */
 export type LocalImages = {

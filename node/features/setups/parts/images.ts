@@ -1,8 +1,10 @@
 /** The images in a set-up. Their data is in backups of their own (node/features/backups/site-images.ts). */
 import { list, record } from '../../../../protocols/shape.ts'
+import { attempt, type Routine } from '../../../base/routine.ts'
 import { shaped } from '../../../rpc/operations/points.ts'
 import { imageName, imageVersion, type SiteImage } from '../../../state/site.ts'
 import { restoreImage, siteImages } from '../../backups/site-images.ts'
+import { countMissingChunks } from '../../images/store/stored-chunks.ts'
 import type { Context } from '../context.ts'
 import { byHand, kept, part, toRestore, untilRestored } from '../part.ts'
 
@@ -12,10 +14,12 @@ export const IMAGES = part({
   phase: 'before',
   shape: shaped(list(record({ name: imageName, ...imageVersion }), IMAGES_MAX)),
   capture: ({ agreement }) => siteImages(agreement.site.state),
-  steps: (context, saved, { backups, path }) =>
-    saved.map((image) => {
+  *steps(context, saved, { backups, path }) {
+    const present = new Set<SiteImage>()
+    for (const image of saved) if (yield* isPresent(context, image)) present.add(image)
+    return saved.map((image) => {
       const { cloud, name } = image
-      if (isPresent(context, image)) return kept('image', name)
+      if (present.has(image)) return kept('image', name)
       const backup = backups.findLast(
         ({ point, volume }) => volume?.isImage && point.disks[0]?.image === image.image,
       )
@@ -24,17 +28,21 @@ export const IMAGES = part({
       return toRestore('image', name, '', function* () {
         yield* untilRestored(context, (yield* restoreImage(context, path, backup, image)).job)
       })
-    }),
+    })
+  },
 })
 
 /** Whether the site has the name. After the removal of a host the name may have outlived its data, unless this host has that. */
-function isPresent(
+function* isPresent(
   { agreement: { mesh, site }, config, ports }: Context,
   { image, name }: SiteImage,
-): boolean {
+): Routine<boolean> {
   if (!Object.hasOwn(site.state.images, name)) return false
   const hasLostHost = Object.values(mesh.state.removed ?? {}).some(
     (host) => host.site === config.identity.site,
   )
-  return site.state.images[name]?.image !== image || !hasLostHost || ports.manifests.has(image)
+  if (site.state.images[name]?.image !== image || !hasLostHost) return true
+  // An interrupted restore or download leaves the image's manifest without its chunks.
+  const missing = yield* attempt(countMissingChunks(ports, image))
+  return missing.ok && missing.value === 0
 }

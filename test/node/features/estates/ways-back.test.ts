@@ -266,6 +266,13 @@ test.serial(
     t.regex(await lab.type('volume list', 0, 'box'), /photos +home +free/)
     t.notRegex(await lab.type('status', 0, 'box'), /!!/)
     await lab.type('vm create fresh --image base', 0, 'box')
+
+    // An interrupted restore leaves an image's manifest without its chunks.
+    const plan = () => lab.type('site restore /nas --key-file owner.key --dry-run', 0, 'box')
+    t.notRegex(await plan(), /image +base +restore/)
+    const { chunks } = lab.context('box').ports
+    chunks.has = (ids, done) => done(ok(ids.map(() => false)))
+    t.regex(await plan(), /image +base +restore/)
   },
 )
 
