@@ -22,7 +22,7 @@ import { Child } from '../files/workers/child.ts'
 import { capHandlers } from '../files/import/outside-rate.ts'
 import { answer } from '../images/answer-promise.ts'
 import { type Backups, type Intake, SILENT_PHASE, silentPlace, type Stores, type Task } from './backups.ts'
-import { type LocalImages, localImages } from './local-images.ts'
+import type { LocalImages } from './local-images.ts'
 import { unusable } from './objects.ts'
 import type { Work } from './place-process.ts'
 import type { PlaceTerms } from './place-work.ts'
@@ -151,7 +151,10 @@ class PlaceProcess {
 
   constructor(terms: PlaceTerms, stores: Stores, shaper: Shaper, onExit: (isClean: boolean) => void) {
     const ended = new AbortController()
-    const images = localImages(stores, ended.signal, (image) => this.#intakeOf(image))
+    // A peer without backups does not load this code.
+    const loaded = import('./local-images.ts').then(({ localImages }) =>
+      localImages(stores, ended.signal, (image) => this.#intakeOf(image)),
+    )
     this.#place = terms.place
     this.#child = new Child({
       file: new URL('place-process.ts', import.meta.url),
@@ -162,7 +165,7 @@ class PlaceProcess {
       handlers: {
         ...capHandlers(shaper),
         images: async ({ args, method }: { method: keyof LocalImages; args: unknown[] }) => {
-          const value = await (Reflect.apply(images[method], undefined, args) as Promise<unknown>)
+          const value = await (Reflect.apply((await loaded)[method], undefined, args) as Promise<unknown>)
           return { value, transfer: method === 'read' ? [(value as Uint8Array<ArrayBuffer>).buffer] : [] }
         },
         progress: ({ figures, id }: { id: number; figures: Figures }) => ({
