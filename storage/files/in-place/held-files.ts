@@ -17,7 +17,7 @@
  */
 import { randomInt } from 'node:crypto'
 import type { Stats } from 'node:fs'
-import { type FileHandle, link, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
+import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { free } from '../../../protocols/buffers.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
@@ -52,14 +52,10 @@ export type HeldFile = {
 export type Pinned = HeldFile & Disposable
 export type Orphan = HeldFile & { readonly bytes: number }
 
-/** How long later reads join a descriptor. A read that hangs must not bind them to a pool's earlier mount. */
-const SHARED_MS = 1_000
-
 export class HeldFiles {
   /** The disk space that orphans (files to which only the store has a link) took when they were last listed. */
   orphanBytes = 0
   readonly #files = new Map<number, HeldFile>()
-  readonly #reading = new Map<number, { file: Promise<FileHandle>; readers: number; untilMs: number }>()
   readonly #pins = new Set<Pinned>()
   readonly #mounts = new Map<string, Mount>()
   /** For each folder, the queue that makes hard links one at a time. */
@@ -175,7 +171,10 @@ export class HeldFiles {
       throw new GodwitError({ code: 'IO', path: `held/${number}`, why: 'its disk is missing' })
     const under = file.under === undefined ? undefined : await this.read(file.under, position, length)
     return this.mountOf(file).read(async () => {
-      if (under === undefined) return this.#readBase(file, position, length)
+      if (under === undefined) {
+        await using base = await open(file.path)
+        return await readAt(base, position, length)
+      }
       const { content } = under
       try {
         await using overlay = await OverlayFile.open(file.path)
@@ -185,24 +184,6 @@ export class HeldFiles {
         return { content, unreadable: [{ start: 0, length }] }
       }
     })
-  }
-
-  /** Reads that overlap share a descriptor, because opening and closing the file costs more than reading a chunk. */
-  async #readBase({ number, path }: HeldFile, position: number, length: number): Promise<ReadPart> {
-    let shared = this.#reading.get(number)
-    if (shared === undefined || performance.now() > shared.untilMs) {
-      shared = { file: open(path), readers: 0, untilMs: performance.now() + SHARED_MS }
-      this.#reading.set(number, shared)
-    }
-    shared.readers++
-    try {
-      return await readAt(await shared.file, position, length)
-    } finally {
-      if (--shared.readers === 0) {
-        if (this.#reading.get(number) === shared) this.#reading.delete(number)
-        await (await shared.file).close()
-      }
-    }
   }
 
   /** Does what `read` does, and returns the content as an uncompressed frame. */
