@@ -6,12 +6,11 @@
  * The holder asks, so that no lost message or restart of the host can leave a hold behind. A host that does not answer
  * may still need the image.
  */
-import type { ImageId } from '../../../protocols/ids.ts'
-import { attempt, parallel, type Routine } from '../../base/routine.ts'
+import { attempt, parallel } from '../../base/routine.ts'
 import { isRemoved } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Loop } from '../../toolkit/loops.ts'
-import { countMissingChunks } from '../images/store/stored-chunks.ts'
+import { isWholeImage } from '../images/store/stored-chunks.ts'
 import type { Context, Handlers } from './context.ts'
 
 const ASK_MS = 60_000
@@ -22,7 +21,7 @@ export const HOLDERS = {
     using _use = retention.use(...images)
     const held = []
     for (const image of images) {
-      if (!ports.manifests.has(image) || !(yield* isComplete(context, image))) continue
+      if (!ports.manifests.has(image) || !(yield* isWholeImage(ports, image))) continue
       yield* retention.holds.add({ peer: host, image, name })
       held.push({ image, reads: [...points.readOrders.of(image)] })
     }
@@ -34,7 +33,7 @@ export const HOLDERS = {
     // An image that a job or a grant refers to is awaited too, because its early start may be about to begin.
     const awaited = yield* parallel(params.images, function* (image) {
       if (retention.incomplete.has(image)) return image
-      return retention.isNeeded(image) && !(yield* isComplete(context, image)) ? image : []
+      return retention.isNeeded(image) && !(yield* isWholeImage(context.ports, image)) ? image : []
     })
     return { images: awaited.flat() }
   },
@@ -59,9 +58,4 @@ export const HOLD_RELEASE: Loop<Context> = {
       retention.discard(images)
     }
   },
-}
-
-function* isComplete({ ports }: Context, image: ImageId): Routine<boolean> {
-  const missing = yield* attempt(countMissingChunks(ports, image))
-  return missing.ok && missing.value === 0
 }

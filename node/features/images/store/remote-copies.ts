@@ -23,7 +23,7 @@ import type { ChunkStore, ManifestStore } from '../../../../storage/images/chunk
 import { attempt, parallel, type Routine, waitFor } from '../../../base/routine.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import { ask } from '../../../toolkit/ask.ts'
-import { countMissingChunks } from './stored-chunks.ts'
+import { isWholeImage } from './stored-chunks.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -94,10 +94,7 @@ export class RemoteCopies {
     const hold = chunks.hold()
     try {
       const complete: boolean[] = []
-      for (const image of images) {
-        const missing = yield* attempt(countMissingChunks(this.#ports, image))
-        complete.push(missing.ok && missing.value === 0)
-      }
+      for (const image of images) complete.push(yield* isWholeImage(this.#ports, image))
       const synced = yield* attempt(waitFor((done) => chunks.sync(done, hold)))
       const isHeld = (image: ImageId, index: number): boolean =>
         synced.ok && complete[index] === true && manifests.has(image) && !this.#deleting.has(image)

@@ -39,6 +39,15 @@ export function* countMissingChunks(
   return missing.count
 }
 
+/** Returns whether this peer has the image's manifest and all of its chunks. An image that cannot be read is not whole. */
+export function* isWholeImage(
+  stores: Parameters<typeof countMissingChunks>[0],
+  image: ImageId,
+): Routine<boolean> {
+  const missing = yield* attempt(countMissingChunks(stores, image))
+  return missing.ok && missing.value === 0
+}
+
 /**
  * Runs code that reads stored data directly and not through a storage interface, such as the hashes of a manifest. Any
  * exception is treated as a failure, not as a bug.

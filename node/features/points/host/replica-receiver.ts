@@ -16,20 +16,12 @@ import type { ImageId, VmId } from '../../../../protocols/ids.ts'
 import { REPLICA_ANSWER_MS, REPLICAS_KEPT_MAX, SITE_VMS_MAX } from '../../../../protocols/limits.ts'
 import { must, refuseIf } from '../../../../protocols/outcome.ts'
 import { type Point, type Step, type VmSettings } from '../../../../protocols/points.ts'
-import {
-  attempt,
-  type Branch,
-  cancellable,
-  type Routine,
-  type Runner,
-  spawn,
-  waitFor,
-} from '../../../base/routine.ts'
+import { type Branch, cancellable, type Routine, type Runner, spawn, waitFor } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import { deltasOf } from '../../../drivers/disks.ts'
 import type { Pull } from '../../images/store/downloads.ts'
-import { countMissingChunks } from '../../images/store/stored-chunks.ts'
+import { isWholeImage } from '../../images/store/stored-chunks.ts'
 import type { Answer, Params } from '../../../rpc/operations.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import { isWitness } from '../../../state/site.ts'
@@ -250,10 +242,7 @@ export class ReplicaReceiver {
     for (const [vm, checkedMs] of this.#checkedMs)
       if (nowMs - checkedMs > CHECK_MS) this.#checkedMs.delete(vm)
     if (this.#checkedMs.has(point.vm)) return true
-    for (const image of imagesIn(point)) {
-      const missing = yield* attempt(countMissingChunks(this.#ports, image))
-      if (!missing.ok || missing.value > 0) return false
-    }
+    for (const image of imagesIn(point)) if (!(yield* isWholeImage(this.#ports, image))) return false
     this.#checkedMs.set(point.vm, nowMs)
     return true
   }

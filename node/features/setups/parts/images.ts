@@ -1,10 +1,10 @@
 /** The images in a set-up. Their data is in backups of their own (node/features/backups/site-images.ts). */
 import { list, record } from '../../../../protocols/shape.ts'
-import { attempt, type Routine } from '../../../base/routine.ts'
+import type { Routine } from '../../../base/routine.ts'
 import { shaped } from '../../../rpc/operations/points.ts'
 import { imageName, imageVersion, type SiteImage } from '../../../state/site.ts'
 import { restoreImage, siteImages } from '../../backups/site-images.ts'
-import { countMissingChunks } from '../../images/store/stored-chunks.ts'
+import { isWholeImage } from '../../images/store/stored-chunks.ts'
 import type { Context } from '../context.ts'
 import { byHand, kept, part, toRestore, untilRestored } from '../part.ts'
 
@@ -43,6 +43,5 @@ function* isPresent(
   )
   if (site.state.images[name]?.image !== image || !hasLostHost) return true
   // An interrupted restore or download leaves the image's manifest without its chunks.
-  const missing = yield* attempt(countMissingChunks(ports, image))
-  return missing.ok && missing.value === 0
+  return yield* isWholeImage(ports, image)
 }
