@@ -36,6 +36,8 @@ import type { StatusView } from '../../node/rpc/views.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
 
 export const LAUNCHER = join(import.meta.dirname, '../../node/godwit.js')
+/** GODWIT_BENCH_LAUNCHER names the godwit.js of a package for benchmarks. In a checkout each command first looks for changed sources. */
+export const MEASURED_LAUNCHER = process.env['GODWIT_BENCH_LAUNCHER'] ?? LAUNCHER
 /** The folder of a `skopeo` that keeps peers from public registries, which `run` asks for an image that the mesh lacks. */
 export const GUARDS = join(import.meta.dirname, '../lab/guards')
 /** node/godwit.js adds this to `up` by itself; test/faults/launcher.mjs does not. */

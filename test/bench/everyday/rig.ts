@@ -1,7 +1,15 @@
 /** Runs one part of the benchmark on peers of its own, and takes the times of commands and of the work that they leave. */
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { LAUNCHER, Mesh, must, type Peer, type PeerOptions, type Ran, until } from '../../e2e/support.ts'
+import {
+  MEASURED_LAUNCHER,
+  Mesh,
+  must,
+  type Peer,
+  type PeerOptions,
+  type Ran,
+  until,
+} from '../../e2e/support.ts'
 import { keepLogs } from '../../faults/kept-logs.ts'
 import { lower, type Row } from '../bench.ts'
 import { type Disks, rewriting, shell, type Size } from './disks.ts'
@@ -23,9 +31,7 @@ const REST_SHARE = 0.3
 /** The rest has to last this long, because a peer looks for a due merge only every five seconds. A tiny guest causes none. */
 const REST_S = { tiny: 1, linux: 7 }
 const AFTER_S_MAX = 300
-/** GODWIT_BENCH_LAUNCHER names the godwit.js of a package. In a checkout each command first looks for changed sources. */
-const launcher = process.env['GODWIT_BENCH_LAUNCHER'] ?? LAUNCHER
-const PEER = { driver: 'tcg', cpus: 64, memoryMiB: 8_192, launcher } as const
+const PEER = { driver: 'tcg', cpus: 64, memoryMiB: 8_192, launcher: MEASURED_LAUNCHER } as const
 
 export class Rig {
   readonly mesh = new Mesh()

@@ -11,7 +11,7 @@ import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { VmView } from '../../../node/rpc/views.ts'
 import { finished } from '../../e2e/guests.ts'
-import { LAUNCHER, logOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
+import { logOf, MEASURED_LAUNCHER, Mesh, must, type Peer, until } from '../../e2e/support.ts'
 import { VolatileDisk } from '../../lab/volatile-disk.ts'
 import { FOURTH, launcherOf } from '../../upgrade/released.ts'
 import { type Bench, lower, type Row } from '../bench.ts'
@@ -28,8 +28,6 @@ const SECTOR_BYTES = 512
 
 export const HOST = `host with ${VMS} VMs`
 export const HOST_BESIDE_RELEASE = `idle host with ${VMS} VMs beside 0.2.0`
-
-const MEASURED_LAUNCHER = process.env['GODWIT_BENCH_LAUNCHER'] ?? LAUNCHER
 
 export const idleHost: Bench = async ({ print }) => {
   if (process.getuid?.() !== 0) return { rows: [], note: 'a loop device needs root', impossible: true }
