@@ -67,6 +67,10 @@ import type { Driver } from './drivers/driver.ts'
 import { Drivers } from './drivers/drivers.ts'
 import { hostSwitch } from './drivers/power/host-switch.ts'
 import { answer } from '../storage/images/answer-promise.ts'
+import { exclusiveOf } from './base/config/device-address.ts'
+import { offersOf } from './drivers/common/host-offers.ts'
+import { Links } from './drivers/common/links.ts'
+import { LAN } from './vm/host-offers.ts'
 
 export type OpenPorts = {
   readonly ports: Ports & { readonly heldPoints: HeldPoints }
@@ -215,6 +219,14 @@ async function openAll(
   const loopback = await openLoopbackGuard(config, events, note)
   closers.push(() => loopback.close())
   const starts = turnsByKey<string>()
+  const links = new Links({
+    peer: identity.peer,
+    lan: config.lan,
+    projects: config.offeredTo[LAN] ?? [],
+    guests: () => drivers.access,
+    note,
+  })
+  closers.push(() => links.close())
   const mergeSizes = mergeSizesOf(config.store.mergeAfter, config.store.mergeStep)
   const connectQemu = await openQemu(
     {
@@ -225,9 +237,12 @@ async function openAll(
       taps: routers,
       listen: config.listen,
       copyPorts: config.copyPorts,
-      devices: config.devices,
+      devices: exclusiveOf(config.devices),
+      folders: config.folders,
+      links,
       loopback,
       starts,
+      beforeStart: () => container.leaveMemory(),
     },
     closers,
   )
@@ -269,17 +284,21 @@ async function openAll(
   const blocks = { lists, work: blockWork }
   const name = `${identity.siteName}/${identity.peerName}`
   const qemu = connectQemu({ transport, clock, dice, blocks })
+  const reservedMemoryMiB = config.witness ? 0 : config.capacity.reservedMemoryMiB
   const container: ContainerDriver = containerDriver(qemu, {
     folder: config.dataDir,
     folders: config.folders,
+    devices: config.devices,
+    links,
+    memory: { allMiB: config.capacity.memoryMiB - reservedMemoryMiB, held: () => drivers.heldMemory() },
     stores,
     taps: routers,
     loopback,
     starts,
   })
   closers.push(() => container.close())
-  const reservedMemoryMiB = config.witness ? 0 : config.capacity.reservedMemoryMiB
-  const drivers = new Drivers({ qemu, container, ...programs }, { reservedMemoryMiB })
+  const offered = () => ({ ...offersOf(config), ...links.abilities() })
+  const drivers: Drivers = new Drivers({ qemu, container, ...programs }, { offered, reservedMemoryMiB })
   const guests = drivers.access
   const logs = new MovedLogs({ transport, guests, name, wallMs: () => clock.wallMs() })
   carryLogs(drivers.guests, logs)

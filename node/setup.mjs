@@ -58,6 +58,7 @@ const TOOLS = [
         ['ansible', 'ansible-core'],
         ['gpg', 'gnupg'],
         ['runc', 'runc'],
+        ['tini-static', 'tini'],
         ['slirp4netns', 'slirp4netns'],
         ['skopeo', 'skopeo'],
         ['umoci', 'umoci'],
@@ -106,6 +107,7 @@ const TOOLS = [
         // `gencat`.
         ['gencat', 'libc6-dev'],
         ['runc', 'runc'],
+        ['tini-static', 'tini'],
         ['slirp4netns', 'slirp4netns'],
         ['skopeo', 'skopeo'],
         ['umoci', 'umoci'],

@@ -20,6 +20,7 @@ import { readAtMost } from './base/files.ts'
 import type { Log } from './base/log.ts'
 import { VERSION } from './base/version.ts'
 import { crashBefore, forgetCrash } from './cluster/data-folder/crash-file.ts'
+import { exclusiveOf } from './base/config/device-address.ts'
 
 const GIB = 1024 ** 3
 
@@ -36,7 +37,7 @@ export async function startPeer(config: Config, log: Log, file?: string): Promis
       identity,
       version: VERSION,
       labels: config.labels,
-      devices: config.devices,
+      devices: exclusiveOf(config.devices),
       raft: { noVote: mayNotVote(config), uplink: config.raft.uplink, levelMax: config.raft.levelMax },
       limits: {
         rules: config.transfer.limits,

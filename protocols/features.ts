@@ -102,6 +102,7 @@ export const BASELINE_LEVEL = 45
 export const SAFE_DEFAULTS = 46
 export const SIGNS_OF_LIFE = 47
 export const PROTECTED_SITES = 48
+export const HOMELABS = 49
 
 /**
  * The baseline and all later features, in the order of their levels. The comment in a row names the commands and fields that
@@ -140,6 +141,15 @@ export const FEATURES: readonly Feature[] = [
     until:
       'backups hold no set-up; a deletion cannot be undone, and `--purge` reaches only the host of the VM; `site restore`, ' +
       '`owner-key`, `--deletion-lock`, `--share-secrets` and `--publish-ports` are refused; a spare gets no ports and no laptops',
+  },
+  {
+    level: HOMELABS,
+    name: 'stacks and offers',
+    // This level adds: `reserve` in a spec counts in place of its limits; the other spec keys in spec-levels.ts; field `block` of
+    // `blocks-grant`.
+    until:
+      "a container reserves all of its limits, and a clone keeps its original's machine id; Compose files, shared devices, folders for " +
+      'VMs, `--nic lan`, rules of NICs, and changes of user data are refused',
   },
 ]
 

@@ -1028,3 +1028,7 @@ export const MIGRATION_STREAM_AGAIN_MS_MIN = 100
 export const MIGRATION_STREAM_AGAIN_MS_MAX = 2_000
 /** The most ended migration streams that a destination remembers, for a source that has not heard of their end. */
 export const MIGRATION_STREAMS_KEPT = 64
+/** The most firewall rules of one NIC. They are part of the spec, and take about 80 bytes each. */
+export const NIC_RULES_MAX = 64
+/** The most projects to which a host offers one device or folder by name. */
+export const OFFER_PROJECTS_MAX = 16

@@ -64,13 +64,7 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
  * Returns a fake of the container driver, which has the same disks but no live moves or synchronous copies. The fake
  * QEMU driver runs and lists its guests.
  */
-export function simContainers({
-  guests,
-  pairing: _pairing,
-  plug: _plug,
-  transfer: _transfer,
-  ...shared
-}: Driver): Driver {
+export function simContainers({ guests, pairing: _pairing, transfer: _transfer, ...shared }: Driver): Driver {
   return {
     ...shared,
     guests: {

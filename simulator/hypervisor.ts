@@ -581,7 +581,7 @@ export class SimHypervisor implements Guests {
         return {
           vm: guest.machine.vm,
           cpuSeconds: (counts * COUNT_MS) / 20_000,
-          memoryBytes: guest.machine.spec.memoryMiB * 1024 ** 2,
+          memoryBytes: (guest.machine.spec.reserve ?? guest.machine.spec).memoryMiB * 1024 ** 2,
           diskReadBytes: 512,
           diskWrittenBytes: counts * 512,
         }

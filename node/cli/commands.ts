@@ -27,6 +27,7 @@ import { ROLLOUT_COMMANDS } from './commands/rollouts.ts'
 import { VM_ACCESS_COMMANDS } from './commands/vms/vm-access.ts'
 import { VM_MACHINE_COMMANDS } from './commands/vms/vm-machine.ts'
 import { VM_POWER_COMMANDS } from './commands/vms/vm-power.ts'
+import { VM_RULE_COMMANDS } from './commands/vms/vm-rule.ts'
 import { OPERATOR_COMMANDS } from './commands/operator.ts'
 import { FAILOVER_COMMAND } from './commands/vms/vm-failover.ts'
 import { SITE_MOVE_COMMANDS } from './commands/sites/site-moves.ts'
@@ -82,6 +83,7 @@ const ROWS: readonly Command[] = [
   ...VM_COMMANDS,
   ...VM_POWER_COMMANDS,
   ...VM_MACHINE_COMMANDS,
+  ...VM_RULE_COMMANDS,
   vmEdit,
   VM_SEAL,
   VM_EXPLAIN,
@@ -143,6 +145,10 @@ export const NOUNS: Readonly<Record<string, NounRow>> = {
   'raft snapshot': { summary: 'Back up and restore a Raft group' },
   vm: { summary: 'Manage virtual machines and containers', group: 'Run workloads' },
   'vm replica': { summary: 'Look after the replicas that this peer holds', group: 'Protect' },
+  'vm rule': {
+    summary: 'Allow and deny connections of a NIC on a bridge or the LAN',
+    group: 'Create and change',
+  },
   'vm snapshot': {
     summary: 'Save the state of a VM under a name, and go back to it',
     group: 'Go back in time',
@@ -170,7 +176,7 @@ export const NOUNS: Readonly<Record<string, NounRow>> = {
   token: { summary: 'Manage tokens for peers, operators and viewers', group: 'Access' },
   signer: { summary: 'Make and list the keys that sites take commands from', group: 'Access' },
   project: { summary: 'Share the mesh between teams, with quotas', group: 'Access' },
-  device: { summary: 'List the USB and PCI devices that VMs can have', group: 'Run workloads' },
+  device: { summary: 'List the devices that VMs and containers can have', group: 'Run workloads' },
   mesh: { summary: 'List the meshes that this machine has logged in to', group: 'Access' },
   operator: { summary: 'Manage operators at other machines, and their roles', group: 'Access' },
   driver: { summary: 'Test programs that run workloads for Godwit', group: 'Tools' },

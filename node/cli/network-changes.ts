@@ -1,8 +1,8 @@
 /** Helpers for the commands that change a network's rules or ingress. */
 import type { Method } from '../rpc/operations.ts'
 import type { NetworkChange } from '../rpc/operations/network-access.ts'
-import { usage } from './failures.ts'
 import type { Session } from './session.ts'
+import { portOf, splitProtocol } from '../vm/traffic.ts'
 
 /** Sends a change of a network, prints the result, and returns the exit status. */
 export async function changeNetwork(session: Session, method: Method, params: object): Promise<number> {
@@ -62,17 +62,6 @@ export function reportChange(session: Session, { failed, notes, unreachable }: N
     failed.map(({ host, why }) => `the change is recorded, but ${host} has not applied it yet: ${why}`),
   )
   return failed.length > 0 ? 7 : 0
-}
-
-export const portOf = (text: string): number =>
-  /^[1-9]\d*$/.test(text) && Number(text) <= 65_535
-    ? Number(text)
-    : usage(`port ${text}: write a number from 1 to 65535`)
-
-/** Splits the protocol from a port such as `53/udp`. */
-export function splitProtocol(text: string): [rest: string, protocol: string | undefined] {
-  const [, rest = text, protocol] = /^(.*)\/(tcp|udp)$/.exec(text) ?? []
-  return [rest, protocol]
 }
 
 /** Parses a target such as `db`, `hill/db:5432` or `dns:53/udp`. Without a port the protocol is ICMP. */

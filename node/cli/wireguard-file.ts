@@ -6,7 +6,8 @@ import { randomBytes } from 'node:crypto'
 import { isIPv6 } from 'node:net'
 import { publicKeyOf } from '../vm/user-data/envelope.ts'
 import { usage } from './failures.ts'
-import { portOf, reportChange } from './network-changes.ts'
+import { reportChange } from './network-changes.ts'
+import { portOf } from '../vm/traffic.ts'
 import type { Session } from './session.ts'
 
 export async function joinLaptop(session: Session): Promise<number> {

@@ -20,6 +20,7 @@ import type { Plugs } from '../vm/plugging.ts'
 import type { Pairing } from './pairing.ts'
 import type { VmSpec } from '../vm/spec/spec.ts'
 import type { Failure } from '../../protocols/errors.ts'
+import type { VmMarks } from '../vm/vm-marks.ts'
 
 export type Driver<Handle = unknown> = {
   readonly guests: Guests<Handle>
@@ -69,6 +70,12 @@ export type Driver<Handle = unknown> = {
   ): void
   /** The names of the host's folders that this driver's guests may mount. */
   readonly folders?: readonly string[]
+  /** Returns the marks that the driver gives a VM. */
+  readonly marksOf?: (vm: VmId) => VmMarks
+  /** Returns a text that changes with each start of the VM in which a process of its guest may have run. */
+  readonly runsOf?: (vm: VmId) => string
+  /** Adapts the common limit of the driver's guests to the memory that this host has promised to others. */
+  readonly limitMemory?: () => void
   readonly console?: GuestConsole
   readonly health?: GuestHealth
   /**
@@ -98,6 +105,12 @@ export type Driver<Handle = unknown> = {
  * `moment` is given for a recovery point. Such a capture ends with BUSY when a move needs the disks or the guest.
  */
 export type Capture = (vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment) => void
+
+/**
+ * The memory that a host has promised. `ownMiB` belongs to VMs, standbys and containers that reserve all of their limit.
+ * `reservedMiB` is what the other containers, the `sharers`, have reserved.
+ */
+export type HeldMemory = Readonly<Record<'ownMiB' | 'reservedMiB' | 'sharers', number>>
 
 /** A driver's view of the VMs that use the driver and that this host has a grant to run. */
 export type Granted = {

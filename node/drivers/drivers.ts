@@ -16,7 +16,7 @@ import { inOrder } from '../base/tasks.ts'
 import type { VmSpec } from '../vm/spec/spec.ts'
 import type { Disks, PoolState } from './disks.ts'
 import { specOf, unsupportedIn } from '../vm/spec/stored-spec.ts'
-import type { Capture, Driver, Granted } from './driver.ts'
+import type { Capture, Driver, Granted, HeldMemory } from './driver.ts'
 import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
 import type { Guests, Machine, MachineEvent, MachineUsage } from './guests.ts'
 import type { Pairing } from './pairing.ts'
@@ -30,6 +30,13 @@ import type { Abilities } from '../../protocols/telemetry/messages.ts'
  */
 type Stored = { readonly spec: string }
 type NameIn = (spec: VmSpec) => string | undefined
+type Options = {
+  /** Returns the name of the driver that a spec asks for. */
+  readonly nameIn?: NameIn
+  /** Returns what the host offers to the guests of all drivers. */
+  readonly offered?: () => Partial<Abilities>
+  readonly reservedMemoryMiB?: number
+}
 
 /** The length limit of the text about what a driver lacks, because every load sample of the host carries that text. */
 const LACKS_LENGTH_MAX = 200
@@ -57,6 +64,8 @@ export class Drivers {
     bytesIn: (_pool: string, done: Done<number>): void => done(ok(0)),
     giveUpOldest: (_pool: string, done: Done<boolean>): void => done(ok(false)),
   }
+  heldMemory: () => HeldMemory = () => ({ ownMiB: 0, reservedMiB: 0, sharers: 0 })
+  readonly #offered: () => Partial<Abilities>
   readonly #byName: ReadonlyMap<string, Driver>
   readonly #nameIn: NameIn
   readonly #reservedMemoryMiB: number
@@ -64,11 +73,11 @@ export class Drivers {
   #grantOf: Granted['of'] = () => undefined
   #storedOf: (vm: VmId) => Stored | undefined = () => undefined
 
-  /** @param nameIn Returns the name of the driver that a spec asks for. */
   constructor(
     byName: { readonly [QEMU]: Driver; readonly [name: string]: Driver },
-    { nameIn = driverOf, reservedMemoryMiB = 0 }: { nameIn?: NameIn; reservedMemoryMiB?: number } = {},
+    { nameIn = driverOf, offered = () => ({}), reservedMemoryMiB = 0 }: Options = {},
   ) {
+    this.#offered = offered
     this.#byName = new Map(Object.entries(byName))
     this.#nameIn = nameIn
     this.#reservedMemoryMiB = reservedMemoryMiB
@@ -172,6 +181,7 @@ export class Drivers {
     return (
       main && {
         ...main,
+        ...this.#offered(),
         ...(this.#reservedMemoryMiB > 0 && { reservedMemoryMiB: this.#reservedMemoryMiB }),
         ...(folders.length > 0 && { folders }),
         ...(runtimes.length > 0 && { runtimes }),

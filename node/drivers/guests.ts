@@ -57,6 +57,8 @@ export type Machine = {
   readonly loopbackOpen?: LoopbackOpen | undefined
 }
 
+export type BootSource = 'cdrom' | 'network'
+
 export type MachineConfig<Handle = unknown> = {
   readonly vm: VmId
   readonly name: string
@@ -66,6 +68,8 @@ export type MachineConfig<Handle = unknown> = {
   readonly disks: readonly Handle[]
   /** The id from the VM's record that changes whenever its disks are restored to a recovery point. */
   readonly restoredBy?: string | undefined
+  /** What the guest boots from at this start only. */
+  readonly bootOnce?: BootSource | undefined
   /** For a guest that arrives with its memory, the features of its NICs, as its `Engine` lists them. */
   readonly cards?: readonly string[] | undefined
 }

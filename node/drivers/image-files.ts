@@ -20,6 +20,8 @@ import { answer, toPromise } from '../../storage/images/answer-promise.ts'
 import type { BlockLists } from '../../storage/images/block-lists.ts'
 import type { ExportFormat, Extent, ImageFormat, ImageReader } from '../../storage/images/image-reader.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
+import type { ImageId } from '../../protocols/ids.ts'
+import type { ContainerSettings } from '../../storage/images/container-settings.ts'
 
 type OnProgress = (doneBytes: number, totalBytes: number) => void
 
@@ -54,6 +56,8 @@ export type ImageFiles = {
     onProgress: OnProgress,
     done: Done<void>,
   ): { cancel(): void }
+  /** Reads the settings of a container's image. Fails if this host lacks the image. */
+  readonly settings?: (image: ImageId, done: Done<ContainerSettings>) => void
   /** Reads every chunk and compares it with its hash. */
   verify(manifest: Manifest, onProgress: OnProgress, done: Done<BadChunks>): { cancel(): void }
 }
@@ -69,6 +73,10 @@ export function imageFiles(
   pieces?: Pick<PieceHashes, 'draft'>,
 ): ImageFiles {
   return {
+    settings: (image, done) =>
+      answer(done, async () =>
+        (await import('../../storage/files/containers/read-settings.ts')).readSettings(stores, image),
+      ),
     import(path, format, onProgress, done, terms) {
       const abort = new AbortController()
       const draft = lists.draft(CHUNK_BYTES)

@@ -71,7 +71,10 @@ const RECOMMENDS = [
   'runc',
   'skopeo',
   'slirp4netns',
+  'tini',
   'umoci',
+  // Debian 12 has virtiofsd in QEMU's common files.
+  'virtiofsd | qemu-system-common',
   'xz-utils',
   'zstd',
 ]

@@ -63,6 +63,7 @@ import type { SiteCommand } from '../state/site-machine.ts'
 import { beginEarly } from '../features/early-starts/begin.ts'
 import { startsEarly } from '../vm/record.ts'
 import { userDataOfFleet } from '../state/fleets/fleet-vms.ts'
+import { heldMemoryOf } from '../reconcile/held-memory.ts'
 
 type Dependencies = {
   readonly border: Pick<Border, 'disowns' | 'isClosed'>
@@ -263,8 +264,9 @@ export class Guests {
       this.deletedData,
       { references: () => vms.pendingWork.proposals().map(({ images }) => ({ kind: 'use', images })) },
       this.moves,
-      { marksOf: (vm) => ({ health: this.health.markOf(vm) }) },
+      { marksOf: (vm) => ({ health: this.health.markOf(vm), ...ports.drivers.of(vm).marksOf?.(vm) }) },
     ]
+    ports.drivers.heldMemory = () => heldMemoryOf(self, agreement.site.state, vms)
     this.presentation = new HostReport({ self, site, agreement, vms, unconfirmedGrants })
     this.#userData = { self, agreement, clock, userData, vms }
   }
@@ -328,6 +330,7 @@ export class Guests {
   /** Reconciles the guests after the committed state or a guest has changed. */
   update(): void {
     this.unconfirmedGrants.update()
+    for (const driver of this.#ports.drivers.all) driver.limitMemory?.()
     if (this.unconfirmedGrants.whyCatchingUp() === undefined) this.moves.update()
     this.vms.reconcile()
     this.points.settingsSender.update()
@@ -514,15 +517,23 @@ export class Guests {
   }
 
   /**
-   * Whether the named VM, on which another VM depends, is not seen running. Nothing waits for a VM that is barred from
-   * starting.
+   * Whether the named VM, on which another VM depends, is not seen ready (`readyWhen` of its spec). Nothing waits for
+   * a VM that is barred from starting.
    */
   #isUnmet(name: string): boolean {
     const vm = Object.values(this.#deps.agreement.site.state.vms).find((each) => each.name === name)
     if (vm === undefined || specOf(vm).barred !== undefined) return false
-    if (vm.host === this.#identity.peer) return !this.vms.runs(vm.id)
-    const sample = this.#deps.observation().sample(vm.host)?.sample
-    return sample?.vms.find(({ id }) => id === vm.id)?.state !== 'running'
+    const { health, readyWhen } = specOf(vm)
+    if (readyWhen === 'done') return vm.wanted === 'running'
+    const seen =
+      vm.host === this.#identity.peer
+        ? { state: this.vms.runs(vm.id) ? 'running' : 'stopped', health: this.health.markOf(vm.id) }
+        : this.#deps
+            .observation()
+            .sample(vm.host)
+            ?.sample.vms.find(({ id }) => id === vm.id)
+    const isChecked = readyWhen === 'healthy' && health !== undefined
+    return seen?.state !== 'running' || (isChecked && seen.health?.state !== 'healthy')
   }
 
   /**

@@ -14,6 +14,8 @@ import { causeOfUnmet, rulesOf, whyTied, whyUnmet } from './rules.ts'
 import { whyNotEmulated } from './architectures.ts'
 import { causeOfNoPool, whyNoPool } from './pools.ts'
 import { whyNoDevice } from './devices.ts'
+import { whyNotOffered } from './host-offers.ts'
+import { whyNoRoomForUse } from './memory-use.ts'
 
 export type * from './request.ts'
 import { CANNOT_WRITE, LACKS_FOLDER } from '../vm/disks-folder.ts'
@@ -51,6 +53,7 @@ export const FILTERS: readonly Filter[] = [
   { name: 'NAT', refuse: whyNoNat, cause: () => 'host-lacks' },
   { name: 'networks', refuse: whyNoMember },
   { name: 'devices', refuse: whyNoDevice },
+  { name: 'offers', refuse: whyNotOffered, cause: () => 'host-lacks' },
   {
     name: 'require',
     refuse: (host, request) => whyUnmet(host, rulesOf(request).require),
@@ -59,6 +62,7 @@ export const FILTERS: readonly Filter[] = [
   { name: 'ties', isPlanned: true, refuse: whyTied },
   { name: 'reserved memory', refuse: whyReserved },
   { name: 'memory', isPlanned: true, refuse: CAPACITY.memory },
+  { name: 'used memory', refuse: whyNoRoomForUse },
   { name: 'cpu', isPlanned: true, refuse: CAPACITY.cpu },
   { name: 'disk', isPlanned: true, refuse: CAPACITY.disk },
   { name: 'pool', refuse: whyNoPool, cause: causeOfNoPool },

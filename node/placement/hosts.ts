@@ -7,6 +7,7 @@ import { demandOf, hostLoads } from '../state/capacity.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
 import type { Host, Logs, PlacedVm, PlaceRequest } from './filters.ts'
 import { specOf } from '../vm/spec/stored-spec.ts'
+import { withExcess } from './memory-use.ts'
 
 export const logsOf = ({
   mesh,
@@ -41,7 +42,10 @@ export function hostsOf({ mesh, site }: Logs, vm: VmId = ''): Host[] {
 function within(hosts: readonly Host[], site: SiteState, vm: VmId): Host[] {
   const mesh = hosts[0]?.logs?.mesh
   const then = new Map(mesh && hostsOf({ mesh, site }, vm).map((host) => [host.id, host]))
-  return hosts.map((host) => ({ ...host, ...then.get(host.id), available: host.available, why: host.why }))
+  return hosts.map((host) => {
+    const next = then.get(host.id)
+    return next ? withExcess({ ...host, ...next, available: host.available, why: host.why }) : host
+  })
 }
 
 /** A VM that is assumed to be on `host`. `bytes` is the size of all its disks, as for `requestOf`. */

@@ -16,7 +16,9 @@ import { firstDefined } from '../base/collections.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { driverOf, QEMU, sharesKernel } from '../vm/runtimes.ts'
 import { hasNat } from '../vm/forwards.ts'
-import { foldersOf } from '../vm/containers/container-folders.ts'
+import { hasRules } from '../vm/nic-rules.ts'
+import { whyNoLink, whyNoSharedDevice } from './host-offers.ts'
+import { foldersOf, sharedDevicesOf } from '../vm/host-offers.ts'
 
 type Need = (spec: VmSpec, has: Abilities, mesh: MeshState | undefined) => Words | undefined
 
@@ -50,6 +52,7 @@ const HARDWARE: readonly (readonly [
   ],
   ['secure-boot', ({ secureBoot }) => secureBoot === true, 'firmware with Secure Boot', 'ovmf'],
   ['tpm', ({ tpm }) => tpm === true, 'TPM for guests', 'swtpm'],
+  ['virtiofs', ({ mounts }) => mounts !== undefined, 'virtiofsd that runs as root', 'virtiofsd'],
 ]
 
 export const hardwareNeeded = (spec: VmSpec, { hardware = ['x86-64'] }: Abilities): string | undefined =>
@@ -67,6 +70,8 @@ const NEEDS: readonly Need[] = [
         ? undefined
         : `has no folder ${name}: add it to \`folders\` in its configuration`,
     ),
+  whyNoSharedDevice,
+  whyNoLink,
   hardwareNeeded,
   ({ machine = 1 }, { machines }) =>
     machines.includes(machine) ? undefined : { say: 'no-layout', layout: machine },
@@ -156,17 +161,17 @@ export const needsOf = ({
   tpm,
   ...rest
 }: VmSpec): unknown => [
-  foldersOf(rest),
+  [foldersOf(rest), sharedDevicesOf(rest), rest.project],
   [runtime, isolation, arch],
   machine,
   [firmware, secureBoot, tpm],
   cpuModel,
-  nics.map(({ bridge, network, vlan }) => [bridge, vlan, network]),
+  nics.map((nic) => [nic.kind, nic.bridge, nic.vlan, nic.network, nic.byPermission, hasRules(nic)]),
 ]
 
 /** Matches the spec keys that a site accepts only once all of its hosts know them (node/vm/spec/spec-levels.ts). */
 const GATED =
-  /^(protect|health|watchdog|placement|project|devices|pool|tags|services|os|uuid|disks\[\d+\]\.bus|nics\[\d+\]\.(model|network|rateMbit))$/
+  /^(protect|health|watchdog|placement|project|devices|pool|tags|services|os|uuid|cloudInit\.(isClone|run|revokedKeys)|disks\[\d+\]\.bus|nics\[\d+\]\.(model|network|rateMbit))$/
 
 /**
  * Returns why a host cannot run the VM, or undefined if it can.

@@ -14,6 +14,8 @@ export type PlaceRequest = Demand & {
   /** The VM's spec as it is stored. */
   readonly spec?: string
   readonly id?: VmId | undefined
+  /** The VM whose recovery point has the spec, for a clone or a fork. */
+  readonly original?: VmId | undefined
   readonly devices?: readonly string[] | undefined
   readonly rules?: Rules | undefined
   /** The VMs that will move after this VM, so that its `together` rules ignore where they are. */
@@ -56,6 +58,10 @@ export type Host = HostLoad & {
     readonly lacksFolder?: boolean
     /** The name of one of the host's `hostChecks` that is critical. */
     readonly criticalCheck?: string | undefined
+    /** The memory that the host's containers use beyond their reservations. `committed` includes it. */
+    readonly excessMiB?: number
+    /** Returns that memory for one container of the site. */
+    readonly excessOf?: (vm: VmId) => number
     /** The architectures of all hosts of the site, as `uname -m` prints them. */
     readonly siteArchs?: ReadonlySet<string>
     /** Returns the host's round-trip time to the site with this name. */

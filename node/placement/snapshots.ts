@@ -16,7 +16,7 @@ import { knownAt, pointsAt, rulesOf, whyUnmet } from './rules.ts'
 import { portsOf } from './taken-ports.ts'
 import { isOfProgram } from '../vm/runtimes.ts'
 import { holdsReplicas } from './replica-holders.ts'
-import { foldersOf } from '../vm/containers/container-folders.ts'
+import { foldersOf, pinsOf } from '../vm/host-offers.ts'
 
 /**
  * The number of VMs that are translated between two yields. They take a few ms with 256 hosts, if each VM has different
@@ -111,6 +111,7 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
       ...(spec.policy === 'pinned' && { stays: 'is pinned', needsNoSpare: true }),
       ...(isOfProgram(spec) && { stays: 'is run by a driver program', needsNoSpare: true }),
       ...(foldersOf(spec).length > 0 && { stays: 'mounts a folder of its host', needsNoSpare: true }),
+      ...(pinsOf(spec).length > 0 && { stays: 'has a disk or a stick of its host', needsNoSpare: true }),
       ...vm,
       ties: [
         ...plannedTies(tiesOf(record)),

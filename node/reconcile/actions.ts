@@ -19,7 +19,7 @@ import type { Drivers } from '../drivers/drivers.ts'
 import type { Guests, Machine, MachineConfig } from '../drivers/guests.ts'
 import { isWithheld } from '../vm/user-data/withheld-user-data.ts'
 import type { Grants } from './grants.ts'
-import { type LocalVm, named } from './local-vm.ts'
+import { type LocalVm, named, storedSpecOf } from './local-vm.ts'
 import type { PendingWork } from './pending-work.ts'
 import type { Operation } from './plan.ts'
 import { changeDisks, type DiskChangePorts, fetchImages, renewDisks } from './disk-changes.ts'
@@ -155,7 +155,7 @@ export function powerOff(
   local: LocalVm,
   ports: ShutdownPorts,
   done: Done<void>,
-  graceMs = POWER_OFF_MS,
+  graceMs = shutdownMsOf(local),
 ): void {
   local.isPoweringOff = true
   const proceed = (): void => ports.guests.powerOff(local.vm, graceMs, guestEnded(local, done))
@@ -182,11 +182,19 @@ export function endGuest(
   const work = { kind: 'shutdown', vm: local.vm } as const
   ports.pendingWork.write(work, (written) => {
     local.isPoweringOff ||= written.ok
-    if (written.ok) return ports.guests.powerOff(local.vm, POWER_OFF_MS, guestEnded(local, ended))
+    if (written.ok) return ports.guests.powerOff(local.vm, shutdownMsOf(local), guestEnded(local, ended))
     // The record of an earlier request stays, because the guest may still obey that request.
     if (!local.isPoweringOff) ports.pendingWork.end(work)
     ended(written)
   })
+}
+
+/** Returns the timeout for a shutdown. A container that is killed after `stopSeconds` gets at least that long. */
+function shutdownMsOf(local: LocalVm): number {
+  const stored = storedSpecOf(local)
+  const { container, sidecars = {} } = stored ? specOf(stored) : {}
+  const seconds = [container, ...Object.values(sidecars)].map((keys) => keys?.stopSeconds ?? 0)
+  return Math.max(POWER_OFF_MS, 1_000 * Math.max(...seconds) + POWER_OFF_MS / 2)
 }
 
 const guestEnded =
@@ -208,7 +216,10 @@ function* start(local: LocalVm, ports: ActionPorts): Routine {
   const { kind, why } = ports.plan(local)
   if (kind !== 'start')
     refuse({ code: 'NOT_GRANTED', vm: grant.name, why: why || 'it is not wanted running' })
-  const machine = yield* waitFor<Machine>((done) => ports.guests.start(config, done))
+  const machine = yield* waitFor<Machine>((done) =>
+    ports.guests.start({ ...config, bootOnce: local.bootOnce }, done),
+  )
+  local.bootOnce = undefined
   yield* guestStarted(local, ports, machine)
 }
 

@@ -6,6 +6,7 @@ import { backoffMs } from '../base/tasks.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
 import type { Events } from '../base/events/event-log.ts'
 import { type LocalVm, named, pauseOf } from './local-vm.ts'
+import { specOf } from '../vm/spec/stored-spec.ts'
 
 type Ports = { readonly clock: Clock; readonly events: Events }
 
@@ -75,6 +76,8 @@ export function noteExit(
     const cause = why === 'killed' ? 'a signal from outside ended the guest' : 'the guest crashed'
     local.lastCrash = { why: detail ?? cause, atMs: ports.clock.nowMs() }
     noteFailure(local, { code: 'HYPERVISOR', vm: local.grant?.name ?? local.vm, why: detail ?? cause }, ports)
+    if (why === 'crashed' && local.grant && specOf(local.grant).container?.restart === 'no')
+      local.retryAtMs = Infinity
   }
   return true
 }

@@ -7,7 +7,7 @@ import type { Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import type { Began } from '../../protocols/move/messages.ts'
 import type { Arrival, Grant, HolderPromise, MoveNote } from '../../storage/records.ts'
-import type { Machine, PauseReason } from '../drivers/guests.ts'
+import type { BootSource, Machine, PauseReason } from '../drivers/guests.ts'
 import type { Operation } from './plan.ts'
 import { specOf } from '../vm/spec/stored-spec.ts'
 
@@ -73,6 +73,8 @@ export type LocalVm = {
   unrecordedUntilMs?: number
   /** Whether an operator asked for a start since this machine booted, which overrides `autostart: false`. */
   isStartRequested: boolean
+  /** What the next start boots from, while the command that has asked for that is in progress. */
+  bootOnce?: BootSource | undefined
   /** Whether the guest's start was its first in this process, the VM had run here before, and no operator has asked since. */
   isAutostarted?: boolean
   /** The time since which this VM waits for a VM that it depends on; 0 if all its dependencies run. */

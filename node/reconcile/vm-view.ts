@@ -14,6 +14,8 @@ import type { Steps } from './steps.ts'
 import type { Dependencies } from './wanted-state.ts'
 import { type BareCode, because } from '../../protocols/causes.ts'
 import { reasonBesideVm } from '../base/reasons.ts'
+import { limitsOf } from '../vm/containers/container-limits.ts'
+import type { VmSpec } from '../vm/spec/spec.ts'
 
 /** A VM as its host reports it. If `slow` is set, `why` names the slow step. */
 export type LocalView = VmMarks & {
@@ -106,11 +108,17 @@ function reasonFor(local: LocalVm, sources: Sources): Pick<LocalView, 'cause' | 
 const isExpendable = (grant: Grant): boolean =>
   isOfDrill(grant) || (agreedSpec(grant) as { readonly expendable?: unknown }).expendable === true
 
+function limitsMark(spec: VmSpec): VmMarks {
+  const { cpus = 0, memoryMiB = 0 } = limitsOf(spec)
+  return (spec.cpuLimit ?? spec.memoryLimit) === undefined ? {} : { limits: { cpus, memoryMiB } }
+}
+
 function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
   const marks = {
     ...(machine?.whyRoot !== undefined && { asRoot: true }),
     ...(machine?.loopbackOpen && { loopbackOpen: machine.loopbackOpen }),
     ...(grant && isExpendable(grant) && { expendable: true }),
+    ...(grant && limitsMark(specOf(hasSpec(machine) ? machine : grant))),
   }
   if (grant === undefined || !hasSpec(machine) || machine.spec === grant.spec) return marks
   const { cpus, memoryMiB } = agreedSpec(machine)

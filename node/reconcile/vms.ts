@@ -24,7 +24,7 @@ import { Runner } from '../base/routine.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Moment } from '../drivers/moment.ts'
-import type { Machine, MachineEvent } from '../drivers/guests.ts'
+import type { BootSource, Machine, MachineEvent } from '../drivers/guests.ts'
 import { type CapturedDisk, lookUpDisks } from '../drivers/disks.ts'
 import { areDisksOf, areOutOfReach, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data/user-data-files.ts'
@@ -507,6 +507,13 @@ export class Vms {
       isAutostarted: false,
     })
     this.reconcile()
+  }
+
+  /** Lets the VM's next start boot from `source`, unless the result is disposed of before. */
+  bootOnce(vm: VmId, source: BootSource): Disposable {
+    const local = this.#local(vm)
+    local.bootOnce = source
+    return { [Symbol.dispose]: () => (local.bootOnce = undefined) }
   }
 
   /**

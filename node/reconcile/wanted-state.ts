@@ -264,6 +264,7 @@ function waitOf(local: LocalVm, deps: Dependencies, nowMs: number): Reason | und
   const unmet = deps.unmetDependency(specOf(grant).dependsOn)
   if (unmet !== undefined && waitingSinceMs > 0 && nowMs - waitingSinceMs < DEPENDENCY_MS)
     return because({ code: 'awaits-vm', vm: unmet }, `it waits for ${unmet} to run`)
+  if (retryAtMs === Infinity) return because('other', 'it has `restart: no`')
   if (nowMs < retryAtMs)
     return because('temporary', `the next attempt is in ${Math.ceil((retryAtMs - nowMs) / 1_000)} s`)
   return undefined

@@ -401,6 +401,14 @@ export const vmView = z.object({
     .describe('its synchronous copy, the host that has it, and why the VM is not armed'),
   cpus: z.number(),
   memoryMiB: z.number().describe('as in its spec, like cpus'),
+  limits: z
+    .object({ cpus: z.number(), memoryMiB: z.number() })
+    .optional()
+    .describe('of a container with a fraction of a CPU, or without a limit, which is given as 0'),
+  outOfMemoryAt: z
+    .string()
+    .optional()
+    .describe('when Linux has last killed a process of this container for lack of memory; kept for a day'),
   runsWith: z
     .object({ cpus: z.number(), memoryMiB: z.number() })
     .optional()

@@ -13,6 +13,7 @@ import type { SiteState, SiteVm } from './site.ts'
 import { agreedSpec } from './vm-spec.ts'
 import { standbyOf } from './pair-status.ts'
 import { deviceTaken } from './devices.ts'
+import { HOMELABS } from '../../protocols/features.ts'
 
 type Resources = { cpus: number; memoryMiB: number; diskBytes: number }
 type Labels = Readonly<Record<string, string>>
@@ -71,7 +72,9 @@ const shortage = (
   used: number,
   all: number,
 ): Words | undefined =>
-  wanted <= all - used ? undefined : { say, wanted, free: Math.max(0, all - used), all }
+  wanted <= all - used
+    ? undefined
+    : { say, wanted: Math.ceil(wanted), free: Math.floor(Math.max(0, all - used)), all }
 
 type Sized = { readonly spec: string; readonly disks?: SiteVm['disks'] }
 
@@ -79,11 +82,12 @@ export function noRoom(
   state: SiteState,
   id: PeerId,
   vm: Sized & { readonly id?: string; readonly name: string },
+  level: number,
 ): Failure | undefined {
-  const host = hostLoads(state, vm.id).find((each) => each.id === id)
+  const host = hostLoads(state, vm.id, level).find((each) => each.id === id)
   if (host === undefined)
     return { code: 'NO_HOST', vm: vm.name, reasons: [{ host: id, why: { say: 'no-capacity' } }] }
-  const demand = demandOf(vm)
+  const demand = demandOf(vm, level)
   for (const check of Object.values(CAPACITY)) {
     const why = check(host, demand)
     if (why !== undefined) return { code: 'NO_HOST', vm: vm.name, reasons: [{ host: host.name, why }] }
@@ -96,14 +100,14 @@ export function noRoom(
  *
  * @param except A VM whose synchronous copy does not count, because the VM would take the copy's place.
  */
-export function hostLoads(state: SiteState, except = ''): HostLoad[] {
+export function hostLoads(state: SiteState, except = '', level = HOMELABS): HostLoad[] {
   const hosts = new Map<PeerId, HostLoad>()
   for (const { id, name, ...capacity } of Object.values(state.hosts))
     hosts.set(id, { id, name, capacity, committed: { cpus: 0, memoryMiB: 0, diskBytes: 0 } })
   const commit = (host: PeerId, vm: Sized, runs = true): void => {
     const committed = hosts.get(host)?.committed
     if (committed === undefined) return
-    const { cpus, memoryMiB, diskBytes } = demandOf(vm)
+    const { cpus, memoryMiB, diskBytes } = demandOf(vm, level)
     committed.diskBytes += diskBytes
     if (!runs) return
     committed.cpus += cpus
@@ -121,11 +125,28 @@ export function hostLoads(state: SiteState, except = ''): HostLoad[] {
 }
 
 /** Returns the resources and labels that a VM needs. A reservation has no `disks`, so only the sizes in its spec count. */
-export function demandOf(vm: Sized): Demand {
+export function demandOf(vm: Sized, level = HOMELABS): Demand {
   const { cpus, memoryMiB, labels, disks } = agreedSpec(vm)
   const diskBytes = disks.reduce(
     (sum, { sizeMiB }, index) => sum + Math.max((sizeMiB ?? 0) * MIB, vm.disks?.[index]?.bytes ?? 0),
     0,
   )
-  return { cpus, memoryMiB, diskBytes, labels }
+  return { cpus, memoryMiB, diskBytes, labels, ...(level >= HOMELABS && reserveOf(vm)) }
+}
+
+/**
+ * Returns what a container on its host's kernel reserves in place of its limits. The validation of log entries does not
+ * cover these keys, so their values may be anything. CPUs are rounded up to 64ths, whose sums are exact in any order.
+ */
+export function reserveOf(vm: Sized): Pick<Resources, 'cpus' | 'memoryMiB'> | undefined {
+  const spec: ReturnType<typeof agreedSpec> & Record<string, unknown> = agreedSpec(vm)
+  const { cpuLimit, isolation, memoryLimit, reserve, runtime } = spec
+  if (runtime !== 'container' || isolation === 'vm' || typeof reserve !== 'object' || reserve === null)
+    return undefined
+  const { cpus = 0, memoryMiB = 64 } = reserve as Record<string, unknown>
+  if (typeof cpus !== 'number' || typeof memoryMiB !== 'number' || cpus < 0 || memoryMiB < 0) return undefined
+  return {
+    cpus: Math.min(Math.ceil(cpus * 64) / 64, cpuLimit === 'none' ? 65_536 : spec.cpus),
+    memoryMiB: Math.min(Math.ceil(memoryMiB), memoryLimit === 'none' ? 2 ** 30 : spec.memoryMiB),
+  }
 }

@@ -8,14 +8,19 @@ import { assetsOf, isSameAsset } from '../state/estates.ts'
 import { type MeshState, peersOfSite } from '../state/mesh.ts'
 import type { Context } from './context.ts'
 import { proposeMesh } from './logs.ts'
-import { foldersOf } from '../vm/containers/container-folders.ts'
+import { foldersOf, pinsOf } from '../vm/host-offers.ts'
 import { specOf } from '../vm/spec/stored-spec.ts'
 
 export function assetsOfVm(vm: VmId, described: { readonly spec: string }): Asset[] {
   const spec = specOf(described)
   return [
     ...foldersOf(spec).map((name): Asset => ({ kind: 'folder', name, of: spec.name, vm })),
-    ...(spec.devices ?? []).map((name): Asset => ({ kind: 'device', name, of: spec.name, vm })),
+    ...[...new Set([...(spec.devices ?? []), ...pinsOf(spec)])].map((name): Asset => ({
+      kind: 'device',
+      name,
+      of: spec.name,
+      vm,
+    })),
   ]
 }
 

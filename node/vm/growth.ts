@@ -8,7 +8,10 @@ import type { VmSpec } from './spec/spec.ts'
 import { MEMORY_SLOTS } from '../../protocols/limits.ts'
 import { many } from '../../protocols/wording/plural.ts'
 
-type Spec = Pick<VmSpec, 'arch' | 'cpus' | 'machine' | 'memoryMiB' | 'pluggedCpus' | 'pluggedMiB' | 'runtime'>
+type Spec = Pick<
+  VmSpec,
+  'arch' | 'cpus' | 'machine' | 'memoryMiB' | 'mounts' | 'pluggedCpus' | 'pluggedMiB' | 'runtime'
+>
 
 /**
  * The possible numbers of CPU sockets. A guest's kernel reserves memory for each socket, so a guest gets the smallest
@@ -55,6 +58,7 @@ export function whyNoGrowth(running: Spec, next: Pick<Spec, 'cpus' | 'memoryMiB'
     return 'its machine has no empty sockets: VMs for x86-64 have them from `--machine 4` on'
   if (next.cpus > cpus) return `its machine has sockets for ${many(cpus, 'CPU')}`
   if (moreMiB === 0) return undefined
+  if (running.mounts !== undefined) return 'virtiofs cannot reach memory that is plugged in'
   if (mostMiB === undefined)
     return `a guest that starts with less than ${GROWS_FROM_MIB} MiB has no slots for memory`
   if (next.memoryMiB > mostMiB) return `its machine takes up to ${mostMiB} MiB`

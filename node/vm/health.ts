@@ -42,6 +42,8 @@ export type HealthRule = {
   readonly failures: number
   readonly startPeriodMs: number
   readonly restarts: number
+  /** Whether other VMs or `apply` wait for the first success. */
+  readonly isAwaited?: boolean
 }
 
 const msOf = (text: string): number => parseSpan(text)?.ms ?? Infinity

@@ -2,13 +2,18 @@
 import type { VmSpec } from './spec/spec.ts'
 
 export function nicText(nic: VmSpec['nics'][number]): string {
-  const kinds = { user: 'user', bridge: `bridge=${nic.bridge}`, network: `network=${nic.network}` }
+  const kinds = {
+    user: 'user',
+    lan: 'host=lan',
+    bridge: `bridge=${nic.bridge}`,
+    network: `network=${nic.network}`,
+  }
   const keys = {
     mac: [nic.mac],
     model: [nic.model],
     vlan: [nic.vlan],
     trunks: [nic.trunks],
-    address: [nic.address, nic.address6],
+    address: [nic.address, nic.address6, nic.fixedAddress],
     gateway: [nic.gateway, nic.gateway6],
     dns: nic.nameServers ?? [],
     rate: [nic.rateMbit && `${nic.rateMbit}Mbit`],

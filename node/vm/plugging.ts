@@ -48,6 +48,10 @@ export function plugsFor(
   )
   const other = keys.find((key) => !PLUGGED.includes(key))
   if (other !== undefined) return { why: `${other} is fixed when its machine starts` }
+  const hasOnlyNewRules =
+    keys.join() === 'nics' && areSameCards(withoutRules(started.nics), withoutRules(next.nics))
+  if (hasOnlyNewRules)
+    return { spec: { ...started, nics: next.nics }, keys, changes: [], slots: [], cards: [] }
   if (isContainer(started) && keys.length > 0)
     return { why: 'a container gets its limits, disks and NICs when it starts' }
   const running = grown(started, next, keys)
@@ -119,14 +123,20 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
   }
 }
 
+const withoutRules = (nics: VmSpec['nics']): VmSpec['nics'] =>
+  nics.map(({ default: _default, rules: _rules, ...card }) => card)
+
 function whyNoCards(running: VmSpec, { nics }: VmSpec): string | undefined {
   const count = running.nics.length
-  if (!areSameCards(nics.slice(0, count), running.nics))
+  if (!areSameCards(withoutRules(nics.slice(0, count)), withoutRules(running.nics)))
     return 'its NICs can only be added to, not changed or removed'
   if ((running.machine ?? 1) === 1 || nics.length > NIC_PORTS_MIN)
     return 'its machine has no free port for another NIC'
   if (nics.slice(count).some((card) => modelOf(running, card) !== 'virtio'))
     return 'an e1000e NIC cannot be plugged in'
   const tapped = nics.slice(count).find(({ kind }) => kind !== 'user')
-  return tapped && `its QEMU gets NICs on ${tapped.kind}s only when it starts`
+  return (
+    tapped &&
+    `its QEMU gets NICs on ${tapped.kind === 'lan' ? 'the LAN' : `${tapped.kind}s`} only when it starts`
+  )
 }

@@ -4,21 +4,23 @@
  */
 import { isOfProgram, type Run, sharesKernel } from './runtimes.ts'
 import type { VmSpec } from './spec/spec.ts'
-import { foldersOf } from './containers/container-folders.ts'
+import { foldersOf, pinsOf } from './host-offers.ts'
 
 /**
  * The reason why an operation is refused for a container on the host's kernel (`process`), the workload of a driver
- * program (`program`), or a guest with host devices (`devices`). Without a reason the operation is supported.
+ * program (`program`), or a VM with devices (`devices`) or folders (`mounts`) of its host. Without a reason the operation is supported.
  */
-type Limit = { readonly process?: string; readonly program?: string; readonly devices?: string }
+type Limit = Readonly<Partial<Record<'devices' | 'mounts' | 'process' | 'program', string>>>
 
 const LIMITS = {
   'live move': {
     devices: 'the state of a USB or PCI device cannot leave its host',
+    mounts: 'the state of a shared folder cannot leave its host',
     process: "a container on its host's kernel moves cold; with `isolation: vm` it moves live",
   },
   'saved memory': {
     devices: 'the state of a USB or PCI device cannot be saved with the memory of its guest',
+    mounts: 'the state of a shared folder cannot be saved with the memory of its guest',
     process: 'the memory of a container is saved only with `isolation: vm`',
   },
   devices: {
@@ -28,6 +30,8 @@ const LIMITS = {
   },
   'automatic failover': {
     devices: 'a VM with devices fails over only by `godwit vm failover`, because no standby keeps them free',
+    mounts:
+      'a VM with a folder of its host fails over only by `godwit vm failover`, because the folder stays behind',
   },
   'synchronous copy': {
     process: 'a container has a synchronous copy and automatic failover only with `isolation: vm`',
@@ -45,18 +49,19 @@ const LIMITS = {
 
 /** Returns why the VM does not support an operation, or undefined if it does. */
 export function limitOf(
-  spec: Run & Partial<Pick<VmSpec, 'container' | 'devices' | 'sidecars'>>,
+  spec: Run & Partial<Pick<VmSpec, 'container' | 'devices' | 'mounts' | 'pinnedBy' | 'sidecars'>>,
   what: keyof typeof LIMITS,
 ): string | undefined {
   const [folder] = what === 'move' ? foldersOf(spec) : []
   if (folder !== undefined)
     return `it mounts the folder ${folder} of its host, which would stay behind; \`vm set --folder ''\` removes the mount`
+  const [pin] = what === 'move' ? pinsOf(spec) : []
+  if (pin !== undefined)
+    return `it has the device ${pin} of its host, which would stay behind; \`vm set --device ''\` removes it`
   const limit: Limit = LIMITS[what]
-  return sharesKernel(spec)
-    ? limit.process
-    : isOfProgram(spec)
-      ? limit.program
-      : spec.devices && limit.devices
+  if (sharesKernel(spec)) return limit.process
+  if (isOfProgram(spec)) return limit.program
+  return (spec.devices && limit.devices) ?? (spec.mounts && limit.mounts)
 }
 
 /** Like `limitOf` for a move. A VM that returns to its site may leave a folder, because its own is at that site. */

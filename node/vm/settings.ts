@@ -17,7 +17,8 @@ export function withSettings(stored: { readonly spec: string }, settings: string
   const told = parseJson(settings)
   if (!isMap(told)) return undefined
   const own = specOf(stored)
-  const merged = { spec: JSON.stringify(restoredSpec({ ...told, devices: own.devices } as VmSpec, own)) }
+  const present = { ...told, devices: own.devices, mounts: own.mounts } as VmSpec
+  const merged = { spec: JSON.stringify(restoredSpec(present, own, false)) }
   if (unsupportedIn(merged).some((path) => !unsupportedIn(stored).includes(path))) return undefined
   const spec = writeSpec(specOf(merged))
   return Buffer.byteLength(spec) <= SPEC_BYTES_MAX ? spec : undefined

@@ -46,6 +46,8 @@ const MARKS: { readonly [N in MarkName]-?: Row<Mark<N>> } = {
   asRoot: {},
   loopbackOpen: {},
   runsWith: {},
+  limits: {},
+  outOfMemoryAt: { notice: (at) => `Linux has killed a process of it for lack of memory, at ${at}.` },
   backupFault: {},
   replicaFault: {},
   expendable: {},

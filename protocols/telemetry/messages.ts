@@ -29,6 +29,7 @@ import {
   DEVICE_TEXT_MAX,
   HOST_DEVICES_MAX,
   HOST_POOLS_MAX,
+  OFFER_PROJECTS_MAX,
   REPLICA_TARGETS_MAX,
 } from '../limits.ts'
 import {
@@ -69,6 +70,8 @@ const pressure = record({ some: share, full: optional(share) })
 
 const deviceFault = record({ device: text(63), why: clipped(DEVICE_TEXT_MAX) })
 
+const offerProjects = looseList(text(63), OFFER_PROJECTS_MAX)
+
 /** The hardware and features that a host can offer to guests. Releases that know only machine layout 1 omit it. */
 const abilities = record({
   machines: list(integer(1, 255), 16),
@@ -87,7 +90,7 @@ const abilities = record({
   /** The host's architecture, as `uname -m` prints it. Releases without placement rules omit it. */
   arch: optional(text(16)),
   /**
-   * The guest architectures that the host supports, and which of `arm64-uefi`, `secure-boot` and `tpm` it has. Releases
+   * The guest architectures that the host supports, and which of `arm64-uefi`, `secure-boot`, `tpm` and `virtiofs` it has. Releases
    * that support only `x86-64` omit it.
    */
   hardware: optional(looseList(text(32), 16)),
@@ -119,6 +122,30 @@ const abilities = record({
   ),
   /** The names of the host's folders that containers may mount. */
   folders: optional(looseList(text(32), HOST_FOLDERS_MAX)),
+  /**
+   * The host's folders and devices, each with the projects that may have it. `node` is the file to which a link in
+   * `path` leads. Releases that give them to every project omit it.
+   */
+  offers: optional(
+    looseList(
+      record({
+        name: text(63),
+        kind: text(16),
+        path: text(1_024),
+        node: optional(clipped(DEVICE_TEXT_MAX)),
+        projects: offerProjects,
+        fault: optional(clipped(DEVICE_TEXT_MAX)),
+      }),
+      HOST_FOLDERS_MAX + HOST_DEVICES_MAX,
+    ),
+  ),
+  /**
+   * The host's LAN. `lacks` says why no guest can be on it, and `projects` lists those whose operators may use it.
+   * Releases without NICs of kind `lan` omit it.
+   */
+  lan: optional(record({ lacks: optional(clipped(300)), isBridge: boolean, projects: offerProjects })),
+  /** Why the host cannot filter the NICs on its bridges. */
+  noFilter: optional(clipped(200)),
   /** The part of the host's memory capacity that new and growing VMs must leave free. */
   reservedMemoryMiB: optional(counter),
 })
@@ -277,6 +304,10 @@ const vmMarks = {
   deviceFault: optional(deviceFault),
   /** The CPUs and memory of the running guest, while a different size waits for the next start. */
   runsWith: optional(record({ cpus: integer(0, 65_536), memoryMiB: counter })),
+  /** The limits of a container that are no whole numbers. 0 means that it has no such limit. */
+  limits: optional(record({ cpus: number(0, 65_536), memoryMiB: counter })),
+  /** The time at which Linux last killed a process of a container for lack of memory, in ISO 8601. It is kept for a day. */
+  outOfMemoryAt: optional(text(32)),
   /** The time of the VM's newest recovery point that another peer holds, in ISO 8601 by the clock of the VM's host. */
   safeAt: optional(text(32)),
   /** The VM's newest replica at each holder, and its newest scheduled backup in each repository (node/vm/protection/loss.ts). */

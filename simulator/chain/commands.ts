@@ -12,7 +12,7 @@ import type { Random } from '../random.ts'
 import { SHORTEST_KEEP_MS } from './checkers/points.ts'
 import { piped } from './script.ts'
 import { FLEET, OFFICE, PLACES, type Shops, type Vm } from './shops.ts'
-import { drawSpec, fleetFile, type Till } from './traits.ts'
+import { composeFile, drawSpec, fleetFile, ON_THE_LAN, type Till } from './traits.ts'
 
 export type Desk = {
   readonly shops: Shops
@@ -466,5 +466,17 @@ export const ERRANDS: readonly (readonly string[])[] = [
     'volume undelete attic',
     'volume delete attic --yes',
     'volume purge attic --yes',
+  ],
+  [
+    ...['app-1', 'app-2'].map((image) => `apply --yes ${piped(composeFile(image))}`),
+    'vm delete mill-web mill-db --yes',
+  ],
+  [
+    `vm create ${piped(ON_THE_LAN)}`,
+    'vm rule add porch deny --to 192.0.2.1',
+    "vm set porch --user-data - <<< '#!/bin/sh'",
+    'vm restart porch --boot network',
+    'vm copy porch porch-2',
+    'vm delete porch porch-2 --yes',
   ],
 ]

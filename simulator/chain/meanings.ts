@@ -2,6 +2,7 @@
  * The table of what each command does according to the manual. The checkers go by this table and never by the product's
  * code. A command without a row may change nothing of any VM.
  */
+import { isMap } from '../../node/base/plain-data.ts'
 import type { Vm } from './shops.ts'
 
 /**
@@ -98,6 +99,7 @@ const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>>
   require: () => ({ touches: /^placement/ }),
   eject: () => ({ touches: /^disks/ }),
   cdrom: () => ({ touches: /^disks/ }),
+  'user-data': () => ({ touches: /^cloudInit/ }),
   nic: () => ({ touches: /^nics/ }),
   image: () => ({ touches: /^disks/, destroys: /^disk 1$/ }),
   'disk-size': () => ({ touches: /^disks/ }),
@@ -150,6 +152,7 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
   'vm pause': ({ rest }) => ({ about: rest }),
   'vm set': changed,
   'vm protect': (args) => ({ ...changed(args), about: args.rest }),
+  'vm rule add': (args) => ({ about: first(args), touches: /^nics/ }),
   'vm seal': (args) => ({ about: first(args), touches: /^cloudInit/ }),
   'vm rename': (args) => ({ about: first(args), sets: { name: args.rest[1] ?? '' } }),
   'vm move': ({ rest }) => ({ about: rest, touches: /^host/ }),
@@ -265,7 +268,15 @@ export function meaningOf(
 }
 
 function applied(stdin: string): Meaning {
-  const { host, site, vm } = JSON.parse(stdin) as { host?: unknown; site?: string; vm?: unknown }
+  const { host, name, services, site, vm } = JSON.parse(stdin) as Record<string, unknown>
+  if (isMap(services))
+    return {
+      about: ({ spec }) => spec.stack === name,
+      touches: /^(?!exists|name|host$)/,
+      destroys: /^disk 1$/,
+    }
   if (typeof host === 'object') return { about: [] }
-  return typeof vm === 'string' ? { about: [`${site}/${vm}`], touches: /^(?!exists|name|host)/ } : rollout()
+  return typeof vm === 'string'
+    ? { about: [`${String(site)}/${vm}`], touches: /^(?!exists|name|host)/ }
+    : rollout()
 }

@@ -144,7 +144,10 @@ export class Shops {
   #equip(host: SimHost): void {
     // A site's third host has no bridge, so that not every host can start every VM.
     const bridges = host.terms.name.endsWith('-3') ? [] : ['br0']
-    const hardware = ['x86-64', 'arm64', 'arm64-uefi', 'tpm', 'secure-boot']
+    const hardware = ['x86-64', 'arm64', 'arm64-uefi', 'tpm', 'secure-boot', 'virtiofs']
+    const offers = Object.entries({ media: 'folder', gpu: 'render', stick: 'serial' }).map(
+      ([name, kind]) => ({ name, kind, path: `/${name}`, projects: ['*'] }),
+    )
     host.abilities = {
       arch: 'x86_64',
       machines: [1, 2, 3, 4, 5],
@@ -155,6 +158,8 @@ export class Shops {
       bridges,
       vlans: bridges,
       folders: bridges.length > 0 ? ['media'] : [],
+      offers: bridges.length > 0 ? offers : [],
+      lan: { isBridge: bridges.length > 0, projects: ['*'] },
     }
     host.disks.shelf.pool = host.terms.name.endsWith('-3') ? undefined : 'bulk'
     host.disks.shelf.mergeMs = this.world.random(`merges of ${host.terms.name}`).pick(MERGES_MS)

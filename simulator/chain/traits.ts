@@ -145,6 +145,28 @@ const OF_CONTAINERS: readonly Trait[] = [
   (terms) => (terms.dice.chance(0.5) ? { isolation: 'vm', ...standby(terms) } : stack(terms)),
 ]
 
+const KERNEL_SETTINGS = {
+  init: true,
+  tty: true,
+  restart: 'on-failure',
+  stopSignal: 'SIGINT',
+  stopSeconds: 20,
+  after: [{ sidecar: 'web', until: 'started' }],
+  addCapabilities: ['NET_ADMIN'],
+  dropCapabilities: ['NET_RAW'],
+  noNewPrivileges: true,
+  readOnly: true,
+  sysctls: { 'net.ipv4.ip_forward': '1' },
+  ulimits: { nofile: [1_024, 4_096] },
+  groups: ['video'],
+  shmMiB: 16,
+  hostname: 'app',
+  hosts: { till: '192.0.2.7' },
+  nameServers: ['192.0.2.1'],
+  searchDomains: ['shop.example'],
+  localTime: true,
+}
+
 function stack({ dice, volume }: SpecInputs): Keys {
   const mounts = [
     { path: '/etc/app', text: '$(MODE)', expand: true, executable: true, readOnly: true },
@@ -153,7 +175,12 @@ function stack({ dice, volume }: SpecInputs): Keys {
   ]
   const shares = [{ sidecar: 'web', path: '/www', subpath: 'www', readOnly: true }]
   return {
-    container: { mounts },
+    ...(dice.chance(0.3) && { cpus: 0.5, memory: 'none' }),
+    container: {
+      mounts,
+      ...KERNEL_SETTINGS,
+      ...(dice.chance(0.3) && { devices: [dice.pick(['gpu', 'stick'])] }),
+    },
     sidecars: { web: { command: ['serve'] } },
     disks: [
       { volume: volume(), sizeMiB: 1, mount: '/html', seed: false, shares },
@@ -224,4 +251,39 @@ function joined(one: Keys, other: Keys): Keys {
     else all[key] = typeof had === 'object' ? joined(had as Keys, value as Keys) : value
   }
   return all
+}
+
+/** A Compose file whose web server gets an image. */
+export const composeFile = (image: string): Keys => ({
+  name: 'mill',
+  services: {
+    web: {
+      image: `registry.example/${image}:1`,
+      environment: { DB_PASSWORD: image },
+      depends_on: { db: { condition: 'service_healthy' } },
+    },
+    db: {
+      image: 'registry.example/app-1:1',
+      healthcheck: { test: 'selftest', interval: '5s' },
+      networks: { default: { ipv4_address: '10.179.0.9' } },
+    },
+  },
+})
+
+export const ON_THE_LAN = {
+  name: 'porch',
+  disks: [{ image: 'base' }],
+  mounts: [{ folder: 'media', path: '/films', subpath: 'films', readOnly: true }],
+  cloudInit: { userData: `#cloud-config\nssh_authorized_keys: [ssh-ed25519 ${'A'.repeat(68)}]\n` },
+  nics: [
+    {
+      kind: 'lan',
+      byPermission: true,
+      default: 'deny',
+      rules: [
+        { action: 'allow', from: '192.0.2.0/24', port: '22' },
+        { action: 'allow', protocol: 'icmp', icmpType: 'echo-request' },
+      ],
+    },
+  ],
 }

@@ -43,6 +43,16 @@ const id = integer(0, ID_MAX)
 export const idOf = (typed: string): number | undefined =>
   /^\d+$/.test(typed) && Number(typed) <= ID_MAX ? Number(typed) : undefined
 
+/** An image's HEALTHCHECK. `test` is as in a Compose file, and 0 stands for Docker's default. */
+const imageHealth = record({
+  test: words,
+  intervalSeconds: id,
+  timeoutSeconds: id,
+  startSeconds: id,
+  retries: id,
+})
+export type ImageHealth = Of<typeof imageHealth>
+
 const settingsShape = record({
   godwitContainer: integer(1, 1),
   arch: oneOf(...CONTAINER_ARCHS),
@@ -57,6 +67,7 @@ const settingsShape = record({
   stopSignal: word,
   /** Folders in which the image expects volumes. */
   volumes: words,
+  health: optional(imageHealth),
   /** The accounts from the image's /etc/passwd and /etc/group. */
   users: list(record({ name: word, uid: id, gid: id, home: word }), SETTINGS_BYTES),
   groups: list(record({ name: word, gid: id, members: words }), SETTINGS_BYTES),

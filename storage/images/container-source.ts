@@ -28,6 +28,8 @@ export type ContainerTerms = {
   readonly insecure?: boolean | undefined
   /** CA certificates in PEM format, which are trusted in addition to the host's. */
   readonly ca?: string | undefined
+  /** The digest of a version that the caller has. If the registry has no other, the pull ends with NAME_TAKEN. */
+  readonly unless?: string | undefined
 }
 
 export const isRegistry = (source: string): boolean => source.startsWith('docker://')

@@ -15,7 +15,13 @@ import {
   text,
 } from '../../protocols/shape.ts'
 import { printable, TOO_LARGE } from './container-archives.ts'
-import { type ContainerArch, type ContainerSettings, DIGEST, SETTINGS_BYTES } from './container-settings.ts'
+import {
+  type ContainerArch,
+  type ContainerSettings,
+  DIGEST,
+  type ImageHealth,
+  SETTINGS_BYTES,
+} from './container-settings.ts'
 import { archNamed } from './container-source.ts'
 
 /** The size limit of a JSON document, which is the same as in registries. */
@@ -134,10 +140,26 @@ const configShape = record({
       User: word,
       WorkingDir: word,
       StopSignal: word,
+      Healthcheck: (value) => healthIn(value),
       Volumes: (value, at) => words(Object.keys(value ?? {}).toSorted(), at),
     }),
   ),
 })
+
+/** Reads `Healthcheck`, whose times are in nanoseconds. A malformed one counts as none, because the image runs without it. */
+function healthIn(value: unknown): ImageHealth | undefined {
+  const { Interval, Retries, StartPeriod, Test, Timeout } = (value ?? {}) as Record<string, unknown>
+  if (!Array.isArray(Test) || Test.length < 2 || Test.some((each) => typeof each !== 'string'))
+    return undefined
+  const count = (number: unknown, unit = 1e9): number =>
+    typeof number === 'number' && number > 0 ? Math.min(Math.ceil(number / unit), 86_400) : 0
+  const times = {
+    intervalSeconds: count(Interval),
+    timeoutSeconds: count(Timeout),
+    startSeconds: count(StartPeriod),
+  }
+  return { test: Test as string[], ...times, retries: count(Retries, 1) }
+}
 
 /** The settings that do not come from an image's files. */
 export type RunSettings = Omit<ContainerSettings, 'godwitContainer' | 'groups' | 'users'>
@@ -149,7 +171,7 @@ export function parseConfig(json: Buffer): { readonly run: RunSettings; readonly
   const arch = archNamed(architecture)
   if (os !== 'linux' || arch === undefined)
     throw refusal(`it is for ${printable(`${os}/${architecture}`)}, and hosts run Linux on x86-64 or arm64`)
-  if (Object.values(config).join().includes('\0')) throw refusal('its configuration has a zero byte')
+  if (/(?<!\\)(\\\\)*\\u0000/.test(JSON.stringify(config))) throw refusal('its configuration has a zero byte')
   const run = {
     arch,
     system: false,
@@ -160,6 +182,7 @@ export function parseConfig(json: Buffer): { readonly run: RunSettings; readonly
     workdir: config.WorkingDir ?? '',
     stopSignal: config.StopSignal ?? '',
     volumes: config.Volumes ?? [],
+    ...(config.Healthcheck && { health: config.Healthcheck }),
   }
   return { run, layers: rootfs.diff_ids ?? [] }
 }

@@ -1,5 +1,5 @@
 /** docs/reference/files.md from the schemas of the documents for `apply`. */
-import { KIND_NAMES, type KindName } from '../../node/cli/files/kinds.ts'
+import { NAMED_KINDS, type KindName } from '../../node/cli/files/kinds.ts'
 import { keysOf } from '../../node/cli/files/schema.ts'
 import { policyKeys } from '../../node/placement/policy/schema.ts'
 import { storedSpec } from '../../node/vm/spec/spec.ts'
@@ -27,7 +27,7 @@ export const filesPage =
 # The keys of files
 
 What \`godwit diff\` and \`godwit apply\` read. [Files](../guides/apply.md) and [fleets](../guides/fleets.md) say how to use them.
-${KIND_NAMES.map(sectionOf).join('')}`
+${NAMED_KINDS.map(sectionOf).join('')}`
 
 function sectionOf(kind: KindName): string {
   const [text, has] = ELSEWHERE[kind] ?? []

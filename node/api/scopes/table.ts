@@ -188,6 +188,15 @@ export const RULES: readonly Rule[] = [
   anyone(['token.list'], [], cut.those(mesh.hasToken)),
   anyone(['image.list'], [], cut.images),
   anyone(['image.show'], [image.named], (request, shown) => cut.images(request, [shown])[0]),
+  anyone(['image.health'], [image.named]),
+  anyone(['host.offers'], [mesh.thisSite], (request, hosts) =>
+    hosts.map(({ host, offers }) => ({
+      host,
+      offers: offers.filter(({ projects }) =>
+        projects.some((project) => project === '*' || hasProject(request, { project })),
+      ),
+    })),
+  ),
   anyone(['image.plan', 'image.search', 'image.locations'], [namedImage, image.named]),
   anyone(['changes.wait'], [without('peer')]),
   anyone(['job.list'], [], vm.jobsIn),
@@ -200,11 +209,12 @@ export const RULES: readonly Rule[] = [
 
   ofVm(['vm.create', 'vm.import', 'spec.explain'], [vm.newVm, image.ofSpec]),
   ofVm(['vm.create-here'], [mesh.thisSite, vm.newHere], { signed: SIGNED['vm.create-here'] }),
-  ofVm(['vm.show', 'vm.explain', 'vm.delete.plan', 'vm.addresses', 'vm.life', 'vm.logs'], [vm.vm]),
+  ofVm(['vm.show', 'vm.explain', 'vm.delete.plan', 'vm.addresses', 'vm.life', 'vm.logs', 'vm.runs'], [vm.vm]),
   ofVm(['vm.user-data', 'vm.variables'], [vm.vm], { free: relation.destination }),
   ofVm(['vm.start', 'vm.stop', 'vm.restart', 'vm.reset', 'vm.pause', 'vm.resume'], [vm.vm]),
   ofVm(['vm.console', 'vm.screen', 'vm.exec', 'vm.cp', 'vm.forward'], [vm.vm]),
   ofVm(['vm.plug', 'vm.seal', 'vm.delete', 'vm.export'], [vm.vm]),
+  ofVm(['vm.set-user-data', 'vm.compare-variables'], [vm.vm]),
   ofVm(['vm.snapshot'], [vm.vm], { signed: SIGNED['vm.snapshot'] }),
   ofVm(['vm.set'], [vm.changedVm], { signed: SIGNED['vm.set'] }),
   ofVm(['vm.protect'], [vm.changedRule]),

@@ -71,7 +71,11 @@ export function* vms(request: Request<{ names: string[] }>): Routine {
 }
 
 export function* changedVm(request: Request<Params<'vm.set'>>): Routine {
-  yield* checkChange(request, yield* vm(request), request.params.changes)
+  const shown = yield* vm(request)
+  const { changes } = request.params
+  if (Object.hasOwn(changes, 'nics'))
+    changes['nics'] = markingLan(request, must(changeSpec(shown.spec, changes)).nics, shown.spec)
+  yield* checkChange(request, shown, changes)
 }
 
 export function* changedRule(request: Request<Params<'vm.protect'>>): Routine {
@@ -94,8 +98,34 @@ function* checkChange(
   yield* ofSpec({ ...request, params: { spec: changed, site: shown.site } }, spec)
 }
 
-export const newHere: Check<Params<'vm.create-here'>> = (request) =>
-  checkSpec(request, request.params.spec, request.context.config.identity.siteName)
+export const newHere: Check<Params<'vm.create-here'>> = (request) => {
+  const { context, params } = request
+  params.spec.nics = markingLan(request, params.spec.nics)
+  checkSpec(request, params.spec, context.config.identity.siteName)
+}
+
+/**
+ * Returns the NICs on the LAN that the request may have only with a host's permission. A guest there can forge ARP and
+ * DHCP, so only the site's own admins need none. The NICs that such an admin has given the VM may stay.
+ */
+function needingPermission(
+  { context, from, rights }: Request,
+  nics: NewSpec['nics'],
+  before?: NewSpec,
+): NewSpec['nics'] {
+  const { peers, sites } = context.agreement.mesh.state
+  const site = peers[from ?? '']?.site ?? ''
+  const isOfLimitedSite = site !== context.config.identity.site && sites[site]?.limits !== undefined
+  if (rights.project === undefined && !isOfLimitedSite) return []
+  const free = (all: NewSpec['nics'] = []) =>
+    all.filter(({ byPermission, kind }) => kind === 'lan' && !byPermission)
+  return free(nics).slice(free(before?.nics).length)
+}
+
+function markingLan(request: Request, nics: NewSpec['nics'], before?: NewSpec): NewSpec['nics'] {
+  const marked = needingPermission(request, nics, before)
+  return nics.map((nic) => (marked.includes(nic) ? { ...nic, byPermission: true } : nic))
+}
 
 /**
  * Refuses the option `assigned` from operators. Peers may use it, because a peer that carries out a plan of several
@@ -107,6 +137,7 @@ export const unassigned: Check<Params<'vm.move'>> = (request) =>
 export const newVm: Check<Pick<Params<'vm.create'>, 'host' | 'site' | 'spec'>> = (request) => {
   const { context, params } = request
   const away = siteAsked(context, params)
+  params.spec.nics = markingLan(request, params.spec.nics)
   checkSpec(
     request,
     params.spec,
@@ -135,6 +166,8 @@ export function checkSpec(request: Request, spec: NewSpec, site: string | undefi
       networkNamed(context.agreement.mesh.state, name) ?? refuse({ code: 'NOT_FOUND', what: 'network', name })
     if (!hasProject(request, network)) deny(request, `network ${name} belongs to project ${ownerOf(network)}`)
   }
+  if (needingPermission(request, spec.nics, before).length > 0)
+    deny(request, "a NIC on the LAN needs its host's permission", 'write `byPermission: true` into that NIC')
   if (rights.project !== undefined && before === undefined && isOfProgram(spec))
     deny(request, 'the settings of a driver program may name any workload of a host')
   const isNew = (rule: object): boolean =>

@@ -406,7 +406,7 @@ const ROWS = [
     key: 'folders',
     flag: 'host-folder',
     kind: 'labels',
-    summary: 'folders of this host that any container on it may mount, as name=path, or name=path:ro',
+    summary: 'folders of this host that its containers and VMs may mount, as name=path, or name=path:ro',
     otherwise: 'none',
   },
   {
@@ -414,8 +414,28 @@ const ROWS = [
     flag: 'device',
     kind: 'labels',
     summary:
-      'USB and PCI devices of this host that a VM may ask for, as name=address; see `godwit device scan`',
+      'devices of this host that a VM or a container may ask for, as name=address; see `godwit device scan`',
     otherwise: 'none',
+  },
+  {
+    key: 'offeredTo',
+    kind: 'labels',
+    summary:
+      'the projects that may have a folder or a device, as name=project+project, or name=* for all; `lan` lists those whose operators may use the LAN',
+    otherwise: 'the project default; the LAN only for the admins of trusted sites and of its own',
+  },
+  {
+    key: 'lan.interface',
+    byFleet: true,
+    kind: 'text',
+    summary: 'the bridge or wired NIC that `--nic lan` means on this host, or off',
+    otherwise: 'auto: the one with the default route',
+  },
+  {
+    key: 'lan.public',
+    kind: 'boolean',
+    summary: 'allow `--nic lan` although that NIC has a public address',
+    otherwise: 'false',
   },
   {
     key: 'driver',

@@ -11,6 +11,7 @@ import {
   HOST_POOLS_MAX,
   LABELS_MAX,
   NAME_LENGTH_MAX,
+  OFFER_PROJECTS_MAX,
   SIGNERS_MAX,
   DEVICE_TEXT_MAX,
   HOST_DEVICES_MAX,
@@ -58,7 +59,8 @@ const mergeSizeMiB = z
   .refine((mib) => mib >= 1, 'must be a size from 1MiB to 1TiB, such as 64MiB')
 
 const DEVICE_FORMS =
-  'must be usb:VENDOR:PRODUCT[:SERIAL], usb:BUS-PORT or pci:BUS:SLOT.FUNCTION, as `godwit device scan` prints it'
+  'must be usb:VENDOR:PRODUCT[:SERIAL], usb:BUS-PORT, pci:BUS:SLOT.FUNCTION, /dev/dri/renderD128, /dev/net/tun, or a path in ' +
+  '/dev/serial/by-id or /dev/disk/by-id, as `godwit device scan` prints it'
 const devices = z
   .record(z.string(), z.string(DEVICE_FORMS).max(DEVICE_TEXT_MAX).refine(parseDevice, DEVICE_FORMS))
   .refine((all) => Object.keys(all).length <= HOST_DEVICES_MAX, `at most ${HOST_DEVICES_MAX} devices`)
@@ -318,6 +320,17 @@ export const SCHEMAS = {
   loopbackPorts: listOf(z.array(z.preprocess(numberIfDigits, z.int().min(1).max(65_535))).max(256)),
   bridges: listOf(z.array(interfaceName).max(HOST_BRIDGES_MAX)),
   devices,
+  offeredTo: z.record(
+    z.string(),
+    z.preprocess(
+      (value) => (typeof value === 'string' ? value.trim().split(/[+,\s]+/) : value),
+      z
+        .array(z.string().regex(/^(\*|[a-z0-9-]{1,63})$/, 'must be the name of a project, or *'))
+        .max(OFFER_PROJECTS_MAX),
+    ),
+  ),
+  'lan.interface': orOff(interfaceName),
+  'lan.public': boolean,
   driver: z.enum(['auto', 'kvm', 'tcg', 'none']),
   runtimes: z
     .record(

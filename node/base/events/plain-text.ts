@@ -10,6 +10,8 @@ const REGULAR =
 /** What each request asks for. `$` stands for its subject. */
 const REQUESTS: Readonly<Record<string, string>> = {
   'vm.user-data': 'read the user data of $',
+  'vm.set-user-data': 'change the user data of $',
+  'vm.compare-variables': 'compare the variables of $',
   'vm.create-here': 'create a VM',
   'vm.create-from': 'create a VM from a recovery point',
   'vm.rehearse': 'try out a move of $',

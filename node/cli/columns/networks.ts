@@ -19,6 +19,8 @@ const change = view<NetworkChange>('network', [
   { key: 'applied-by', value: (v) => list(v.applied) },
 ])
 
+const matched = { key: 'traffic', value: trafficOf }
+
 export const NETWORKS: Views = {
   tunnel: view<TunnelView>('peer', [
     'peer',
@@ -92,13 +94,8 @@ export const NETWORKS: Views = {
       ],
     }),
   },
-  'network-rule': view<RuleView>('number', [
-    'number',
-    'action',
-    'from',
-    'to',
-    { key: 'traffic', value: trafficOf },
-  ]),
+  'network-rule': view<RuleView>('number', ['number', 'action', 'from', 'to', matched]),
+  'nic-rule': view<RuleView & { nic: number }>('number', ['nic', 'number', 'action', 'from', 'to', matched]),
   'network-change': change,
   'network-laptop': change,
   'network-check': {

@@ -26,6 +26,7 @@ import {
 import type { Answer } from '../../rpc/operations.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
 import { describeLoss } from '../../vm/protection/loss.ts'
+import { allDevicesOf } from '../../vm/host-offers.ts'
 
 const tenths = shownAs((value: number) => value.toFixed(1), { right: true })
 
@@ -59,8 +60,8 @@ const vm = view<VmView>(fullName, [
   { key: 'host', value: (v) => v.host, narrow: 7 },
   { key: 'state', value: (v) => v.state, text: (v) => mark(v.state, v) },
   { key: 'wanted', value: (v) => v.wanted, narrow: 1 },
-  { key: 'cpus', right: true, value: (v) => sizeOf(v).cpus, narrow: 3 },
-  bytes('memory', (v) => sizeOf(v).memoryMiB * MIB, { narrow: 4 }),
+  { key: 'cpus', right: true, value: (v) => (v.limits ?? sizeOf(v)).cpus || null, narrow: 3 },
+  bytes('memory', (v) => (v.limits ?? sizeOf(v)).memoryMiB * MIB || null, { narrow: 4 }),
   {
     key: 'age',
     value: (v) => v.createdAt,
@@ -180,9 +181,9 @@ export const VMS: Views = {
       {
         key: 'devices',
         wide: true,
-        value: ({ spec }) => list(spec.devices ?? []),
-        text: ({ spec: { devices = ['-'] }, vm: { deviceFault: fault } }) =>
-          `${list(devices)}${fault ? `; runs without ${fault.device}: ${fault.why}` : ''}`,
+        value: ({ spec }) => list(allDevicesOf(spec)),
+        text: ({ spec, vm: { deviceFault: fault } }) =>
+          `${list(allDevicesOf(spec)) || '-'}${fault ? `; runs without ${fault.device}: ${fault.why}` : ''}`,
       },
       { key: 'tags', wide: true, value: ({ spec }) => list(spec.tags ?? []) },
       { key: 'services', wide: true, value: ({ spec }) => list(spec.services ?? []) },

@@ -1,4 +1,4 @@
-/** Commands for the USB and PCI devices of hosts. */
+/** Commands for the devices of hosts. */
 import type { Command } from '../command.ts'
 import { watch } from '../output/watch.ts'
 import { PARTIAL } from '../failures.ts'
@@ -29,7 +29,7 @@ export const DEVICE_COMMANDS: readonly Command[] = [
   {
     name: 'device scan',
     worksOn: 'the host whose devices it shows',
-    summary: 'Show the USB and PCI devices of this host, with their addresses for its configuration',
+    summary: 'Show the devices of this host, with their addresses for its configuration',
     examples: [['device scan', 'needs no running peer']],
     timeout: '15s',
     async run(session) {

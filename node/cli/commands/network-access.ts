@@ -1,15 +1,31 @@
 /** Commands for a network's ingress and firewall rules, and `network show` and `network check`. */
-import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
+import { ICMP_TYPES, portOf, readTraffic, splitProtocol, type WrittenTraffic } from '../../vm/traffic.ts'
 import type { Drop } from '../../rpc/operations/network-access.ts'
-import { type Command, instead } from '../command.ts'
+import { type Command, instead, type OptionRow } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
-import { changeAtHosts, changeNetwork, portOf, splitProtocol, targetOf } from '../network-changes.ts'
+import { changeAtHosts, changeNetwork, targetOf } from '../network-changes.ts'
 import type { Session } from '../session.ts'
 import { NETWORK } from './network.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
-const ACTION = { name: 'action', summary: 'allow or deny', complete: ['allow', 'deny'] } as const
+/** The flags that the rules of networks and of NICs share. */
+export const TRAFFIC_FLAGS: readonly OptionRow[] = [
+  { flags: '--port <ports>', summary: '5432, 8000-8099 or 53/udp' },
+  {
+    flags: '--protocol <protocol>',
+    summary: 'default: tcp with --port, else all',
+    choices: ['tcp', 'udp', 'icmp'],
+  },
+  {
+    flags: '--icmp-type <type>',
+    summary: 'a number, or a name such as echo-request',
+    complete: Object.keys(ICMP_TYPES),
+  },
+  { flags: '--at <number>', summary: 'its place in the list; default: last' },
+]
+
+export const ACTION = { name: 'action', summary: 'allow or deny', complete: ['allow', 'deny'] } as const
 const HOST = {
   flags: '--host <peer>',
   summary: 'the entry host; default: this one',
@@ -176,18 +192,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
     options: [
       { flags: '--from <tag>', summary: 'a tag of VMs, lan or laptops', otherwise: 'any' },
       { flags: '--to <tag>', summary: 'a tag of VMs, laptops or internet', otherwise: 'any' },
-      { flags: '--port <ports>', summary: '5432, 8000-8099 or 53/udp' },
-      {
-        flags: '--protocol <protocol>',
-        summary: 'default: tcp with --port, else all',
-        choices: ['tcp', 'udp', 'icmp'],
-      },
-      {
-        flags: '--icmp-type <type>',
-        summary: 'a number, or a name such as echo-request',
-        complete: Object.keys(ICMP_TYPES),
-      },
-      { flags: '--at <number>', summary: 'its place in the list; default: last' },
+      ...TRAFFIC_FLAGS,
       DRY_RUN,
     ],
     examples: [
@@ -202,7 +207,7 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
         from: session.text('from') ?? 'any',
         to: session.text('to') ?? 'any',
         at: session.count('at'),
-        ...trafficIn(session),
+        ...readTraffic(trafficIn(session)),
       }),
   },
   {
@@ -251,22 +256,12 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
   },
 ]
 
-const actionOf = (session: Session): string =>
+export const actionOf = (session: Session): string =>
   ACTION.complete.find((each) => each === session.word('action')) ??
   usage(`${session.word('action')}: write allow or deny`)
 
-export function trafficIn(session: Pick<Session, 'text'>): object {
-  const [named, port, type] = ['protocol', 'port', 'icmpType'].map((name) => session.text(name))
-  const icmpType = type === undefined ? undefined : icmpTypeOf(type)
-  if (port === undefined) return { protocol: named ?? (type && 'icmp'), icmpType }
-  const [range, protocol = named ?? 'tcp'] = splitProtocol(port)
-  if ((named ?? protocol) !== protocol) usage(`--port ${port} does not go with --protocol ${named}`)
-  const [, first = range, last = range] = /^(\d+)-(\d+)$/.exec(range) ?? []
-  return { protocol, ports: { first: portOf(first), last: portOf(last) }, icmpType }
-}
-
-const icmpTypeOf = (text: string): number =>
-  /^\d+$/.test(text) && Number(text) <= 255
-    ? Number(text)
-    : (new Map(Object.entries(ICMP_TYPES)).get(text) ??
-      usage(`--icmp-type ${text}: write a number up to 255, or one of ${Object.keys(ICMP_TYPES).join(', ')}`))
+export const trafficIn = (session: Session): WrittenTraffic => ({
+  protocol: session.text('protocol'),
+  port: session.text('port'),
+  icmpType: session.text('icmpType'),
+})

@@ -68,12 +68,12 @@ type Coverage = Answer<'backup.coverage'>
 export function gapsIn({ rule, vms }: Coverage): string[] {
   if (Object.keys(rule).length === 0) return []
   const places = (rule.backups ?? []).map(({ to }) => to)
-  return vms.flatMap(({ backups, folders, hasDisks, name }) => {
+  return vms.flatMap(({ backups, folders, hasDisks, hostDisks = [], name }) => {
     if (!hasDisks) return `${name} is not covered, because a driver program has its disks`
     const missed = places.filter((place) => !backups.some(({ to }) => to === place))
     return [
-      ...folders.map(
-        (folder) => `the host folder ${folder} of ${name} is not covered: back it up with another tool`,
+      ...[...folders.map((each) => `folder ${each}`), ...hostDisks.map((each) => `disk ${each}`)].map(
+        (what) => `the host ${what} of ${name} is not covered: back it up with another tool`,
       ),
       ...(missed.length > 0
         ? [`${name} is not backed up to ${listed(missed)}, because of its own rule`]

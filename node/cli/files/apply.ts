@@ -1,8 +1,8 @@
 /**
  * `diff` and `apply`: read all documents, plan each against the mesh, then print the plans or carry them out.
  *
- * Invariant: nothing changes before every document has been planned, and every loss confirmed. No plan deletes a VM
- * or a disk.
+ * Invariant: nothing changes before every document has been planned, and every loss confirmed. No plan deletes a
+ * disk, and only the plan of a stack deletes a VM.
  */
 import { mapAtOnce } from '../../../storage/files/system/at-once.ts'
 import { digestOf } from '../../vm/spec/spec-digest.ts'
@@ -94,8 +94,9 @@ async function planAll(session: Session, isApply: boolean): Promise<Planned[]> {
   const planned: Planned[] = []
   for (const kind of KIND_NAMES) {
     const own = inOrder(described.filter((each) => each.kind === kind))
-    // Fleets are planned one at a time, because planning a single fleet already queries many sites concurrently.
-    for (const batch of kind === 'fleet' ? own.map((each) => [each]) : [own])
+    // Fleets are planned one at a time, because planning a single fleet already queries many sites concurrently. So are
+    // stacks, which may fetch the same image.
+    for (const batch of kind === 'fleet' || kind === 'stack' ? own.map((each) => [each]) : [own])
       planned.push(...(await mapAtOnce(batch, (each) => planOne(world, each))))
   }
   const read = Object.fromEntries(
@@ -204,7 +205,8 @@ async function planOne(world: World, described: Described): Promise<Planned> {
   try {
     const plan = await described.plan(world)
     const action = plan.apply === undefined ? 'none' : plan.isNew === true ? 'create' : 'update'
-    return { plan, entry: { ...entry, action, differences: plan.differences, notes: plan.notes ?? [] } }
+    const { differences, leftOut, notes = [] } = plan
+    return { plan, entry: { ...entry, action, differences, notes, ...(leftOut && { leftOut }) } }
   } catch (thrown) {
     const error = envelopeOf(thrown, '')
     if (isAway(thrown))

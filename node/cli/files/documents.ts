@@ -9,6 +9,8 @@ import { SPEC_ALIASES } from '../../vm/spec/spec-size.ts'
 import { usage } from '../failures.ts'
 import type { Io } from '../invocation.ts'
 import { BYTES_MAX, readFileOrStdin } from '../input/text-input.ts'
+import { decodeText } from '../../base/decode-text.ts'
+import { isMap } from '../../base/plain-data.ts'
 
 /** A YAML document. `folder` is the base of its relative paths, as the operator would type it. */
 export type Source = YamlDocument & { readonly folder: string }
@@ -25,13 +27,24 @@ const SYNONYMS = {
   ports: ['port'],
 }
 
+/** Whether a document is a Compose file. In a spec, `services` is a list. */
+export const isCompose = ({ value }: YamlDocument): boolean => isMap(value) && isMap(value['services'])
+
 export async function readDocuments(io: Io, paths: readonly string[]): Promise<Source[]> {
   const sources: Source[] = []
   for (const path of new Set(paths.flatMap((each) => filesIn(io, each)))) {
     const file = path === '-' ? 'stdin' : path
     const text = await readFileOrStdin(io, path)
-    const terms = { bytesMax: BYTES_MAX, aliases: SPEC_ALIASES, synonyms: SYNONYMS, hasDottedKeys: true }
-    for (const document of must(readYaml({ code: 'SPEC_INVALID', file, text, ...terms }, DOCUMENTS_MAX)))
+    const read = (terms: object): YamlDocument[] =>
+      must(readYaml({ code: 'SPEC_INVALID', file, text, bytesMax: BYTES_MAX, ...terms }, DOCUMENTS_MAX))
+    // The dots in the keys of a Compose file, as in its labels, mean no nesting.
+    const plain = decodeText(Buffer.from(text)).includes('services') ? read({}) : []
+    const all = plain.some(isCompose)
+      ? plain
+      : read({ aliases: SPEC_ALIASES, synonyms: SYNONYMS, hasDottedKeys: true })
+    // Other documents name files of this machine.
+    if (io.namesNoFiles && !all.every(isCompose)) usage('the console applies only Compose files')
+    for (const document of all)
       if (document.value !== null) sources.push({ ...document, folder: dirname(path) })
   }
   return sources.length > 0

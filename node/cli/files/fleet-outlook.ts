@@ -8,7 +8,7 @@ import type { NewSpec } from '../../vm/spec/spec.ts'
 import { envelopeOf } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, isAway } from './kind.ts'
-import { foldersOf } from '../../vm/containers/container-folders.ts'
+import { foldersOf } from '../../vm/host-offers.ts'
 
 /**
  * A site and the spec to try there. `hasVms` means that the site already has the fleet's VMs, whose memory and devices

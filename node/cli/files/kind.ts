@@ -13,7 +13,7 @@ import type { secretSealer } from '../credentials/secrets.ts'
 import type { Rehearsal } from '../rehearsal.ts'
 import type { Session } from '../session.ts'
 import { mistake, type Source } from './documents.ts'
-import type { Difference } from './entry.ts'
+import type { Difference, Entry } from './entry.ts'
 
 export type Kind = {
   readonly schema: z.ZodType
@@ -41,6 +41,7 @@ export type Plan = {
   readonly isNew?: boolean
   readonly differences: readonly Difference[]
   readonly notes?: readonly string[]
+  readonly leftOut?: Entry['leftOut']
   /** Returns what the plan takes away, as in losses.ts. `apply` asks before it carries out any plan with a loss. */
   readonly losses?: () => Promise<readonly string[]> | readonly string[]
   /** Carries out the plan. Undefined if there is nothing to do. */

@@ -9,7 +9,7 @@ import type { NetworkChange } from '../../rpc/operations/network-access.ts'
 import { ruleAction } from '../../rpc/operations/networks.ts'
 import { inProject } from '../../state/access/projects.ts'
 import { plainName } from '../../vm/spec/spec-devices.ts'
-import { trafficIn } from '../commands/network-access.ts'
+import { readTraffic } from '../../vm/traffic.ts'
 import { reportChange } from '../network-changes.ts'
 import type { Session } from '../session.ts'
 import { checked, mistake, type Source } from './documents.ts'
@@ -61,7 +61,7 @@ function ruleOf(
 ): NetworkRule {
   let rule: NetworkRule
   try {
-    rule = { action, from, to, ...trafficIn({ text: (key) => traffic[key as keyof typeof traffic] }) }
+    rule = { action, from, to, ...readTraffic(traffic) }
   } catch (error) {
     return refuse((error as Error).message.replaceAll('--', ''))
   }

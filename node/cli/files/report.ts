@@ -21,9 +21,10 @@ export async function printEntries(
 ): Promise<void> {
   if (!session.isText) return session.showItem('difference', entries)
   const word = (action: Entry['action']): string => ACTIONS[action][isDone ? 2 : 1]
-  const lines = entries.flatMap(({ action, differences, error, kind, name, notes }) => {
+  const lines = entries.flatMap(({ action, differences, error, kind, leftOut = [], name, notes }) => {
     const details = [
       ...differences.map(lineOf),
+      ...leftOut.map(({ key, why }) => `left out: ${key}: ${why}`),
       ...notes,
       ...(error ? [`${error.message}${error.next && `; try: ${error.next}`}`] : []),
     ]

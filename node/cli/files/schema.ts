@@ -4,7 +4,7 @@
  */
 import { z } from 'zod'
 import { SPEC_ALIASES } from '../../vm/spec/spec-size.ts'
-import { KIND_NAMES, type KindName, KINDS } from './kinds.ts'
+import { NAMED_KINDS, type KindName, KINDS } from './kinds.ts'
 
 type Schema = z.core.JSONSchema.JSONSchema
 
@@ -24,7 +24,7 @@ export function jsonSchemaOf(kind: KindName | undefined): Schema {
   }
   return {
     $schema: 'http://json-schema.org/draft-07/schema#',
-    ...(kind === undefined ? { anyOf: KIND_NAMES.map(of) } : of(kind)),
+    ...(kind === undefined ? { anyOf: NAMED_KINDS.map(of) } : of(kind)),
   }
 }
 

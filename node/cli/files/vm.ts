@@ -54,7 +54,7 @@ import {
 } from './kind.ts'
 import { lackingGrants } from './lacking-grants.ts'
 import { keepingKernel } from '../../vm/kernel-disc.ts'
-import { withImpliedFirmware } from '../../vm/hardware.ts'
+import { withStoredKeys } from '../../vm/spec/spec-checks.ts'
 import { suffixedNames } from '../../vm/free-names.ts'
 import { keepsIdentity } from '../../vm/user-data/meta-data.ts'
 import { lossesOfChanges } from '../losses.ts'
@@ -77,7 +77,7 @@ const keys = z.strictObject({
     ),
   ...unplaced.omit({ removedDisks: true }).partial({ name: true }).shape,
 })
-const schema = withSizeAlias('memory', keys, withImpliedFirmware)
+const schema = withSizeAlias('memory', keys, withStoredKeys)
 
 type Written = Pick<z.output<typeof keys>, 'host' | 'secrets' | 'site' | 'start'> & {
   readonly source: Source
@@ -154,7 +154,7 @@ async function plan(world: World, written: Written): Promise<Plan> {
   return { ...found, notes: [...(found.notes ?? []), ...unchecked, ...lacking] }
 }
 
-async function show(world: World, site: string | undefined, name: string): Promise<Shown | undefined> {
+export async function show(world: World, site: string | undefined, name: string): Promise<Shown | undefined> {
   try {
     const named = await world.show(inSite(site, name))
     // A moving VM is looked up again by id, because the site that it has left shows only what the move recorded.
@@ -179,7 +179,10 @@ async function fleetOf(world: World, { vm }: Shown): Promise<string | undefined>
 }
 
 /** Finds the document's VM if it was moved to another site, so that `apply` does not create it a second time. */
-async function movedAway(world: World, { site, spec: { name } }: Written): Promise<Shown | undefined> {
+export async function movedAway(
+  world: World,
+  { site, spec: { name } }: Pick<Written, 'site' | 'spec'>,
+): Promise<Shown | undefined> {
   if (site === undefined) return undefined
   for (const vm of await world.list('vm.list')) {
     // An evacuation or a recovery renames a VM whose name is taken.
@@ -411,7 +414,13 @@ async function compareCloudInit(
     isWithheld(spec) ||
     (stored ? splitSealed(stored.userData).text === wanted : (mark ?? markOf(wanted)) === markOf(wanted))
   const [first] = differences(
-    { ...live.cloudInit, userData: live.cloudInit && isSame },
+    {
+      ...live.cloudInit,
+      userData: live.cloudInit && isSame,
+      isClone: undefined,
+      revokedKeys: undefined,
+      run: undefined,
+    },
     {
       ...spec.cloudInit,
       userData: true,
@@ -423,7 +432,7 @@ async function compareCloudInit(
   return mistake(
     source,
     ['cloudInit', first.key],
-    `differs from that of ${vm.name}, which read it at its first boot: create another VM, or use a fleet`,
+    `differs from that of ${vm.name}, which read it at its first boot: change it with godwit vm set --user-data, or use a fleet`,
   )
 }
 

@@ -23,24 +23,34 @@ export async function runCopy(session: Session): Promise<number> {
       'one of the two is a path in a container, as NAME:/PATH; for a VM, did you mean copy?',
       'godwit vm cp --help, or godwit vm copy --help',
     )
-  const keepsOwners = session.has('archive')
-  const ask = (more = {}): Promise<Ticket> =>
-    askForTicket(session, 'vm.cp', { name, path, sidecar: session.text('sidecar'), keepsOwners, ...more })
-  const bytes = await (source ? copyOut(session, ask, path, to) : copyIn(session, ask, from))
+  const place = {
+    name: name ?? '',
+    path,
+    sidecar: session.text('sidecar'),
+    keepsOwners: session.has('archive'),
+  }
+  const bytes = await (source ? copyOut(session, place, to) : copyIn(session, place, from))
+  if (source === null) await (await import('../stacks/fills.ts')).noteCopy(session, place, from)
   await session.showItem('saved-file', { path: to, bytes })
   return 0
 }
 
-type Ask = (more?: object) => Promise<Ticket>
+/** A path in a container. */
+export type GuestPath = {
+  readonly name: string
+  readonly path: string
+  readonly sidecar: string | undefined
+  readonly keepsOwners: boolean
+}
 
-async function copyIn(session: Session, ask: Ask, typed: string): Promise<number> {
+export async function copyIn(session: Session, place: GuestPath, typed: string): Promise<number> {
   const named = resolve(session.io.cwd, typed)
   const path = await realpath(named).catch(() => usage(`there is no file ${typed}`))
   const isContent = /(^|\/)\.$/.test(typed)
   // Archiving `.` also copies the folder's own owner and mode, so without --archive only its entries are listed.
-  const content = async (): Promise<string[]> => (session.has('archive') ? ['.'] : readdir(path))
+  const content = async (): Promise<string[]> => (place.keepsOwners ? ['.'] : readdir(path))
   const names = isContent ? await content() : [basename(path)]
-  const ticket = await ask({ entry: isContent ? '.' : basename(named) })
+  const ticket = await askForTicket(session, 'vm.cp', { ...place, entry: isContent ? '.' : basename(named) })
   const words = ['-cf', '-', '--numeric-owner', '-C', isContent ? path : dirname(path), '--null', '-T', '-']
   const isRenamed = !isContent && basename(named) !== basename(path)
   const tar = spawn('tar', isRenamed ? [...renameTo(basename(named)), ...words] : words)
@@ -61,7 +71,8 @@ function renameTo(name: string): string[] {
 }
 
 /** Copies files out of a container. No local file is replaced until all files have arrived. */
-async function copyOut(session: Session, ask: Ask, path: string, typed: string): Promise<number> {
+async function copyOut(session: Session, place: GuestPath, typed: string): Promise<number> {
+  const { path } = place
   if (typed === '-') usage('vm cp does not write to standard output: name a file or a folder')
   const named = resolve(session.io.cwd, typed)
   const target = await realpath(named).catch(() => named)
@@ -69,7 +80,7 @@ async function copyOut(session: Session, ask: Ask, path: string, typed: string):
   const isFolder = found?.isDirectory() === true
   if (!isFolder && typed.endsWith('/')) usage(`there is no folder ${typed}`)
   if (found !== undefined && !isFolder && !found.isFile()) usage(`${typed} is neither a file nor a folder`)
-  const ticket = await ask()
+  const ticket = await askForTicket(session, 'vm.cp', place)
   const owners = session.has('archive')
     ? ['-p', '--numeric-owner']
     : ['--no-same-owner', '--no-same-permissions']

@@ -7,14 +7,13 @@ import { withoutPrivateValues } from '../../vm/imports/compose-secrets.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { readYaml, type YamlDocument } from '../../base/config/yaml.ts'
 import { translateCompose } from '../../vm/imports/compose.ts'
-import { readEnvFile, type Variables } from '../../vm/imports/compose-text.ts'
 import { whyNoSubnet } from '../../drivers/network/subnets.ts'
 import { usage } from '../failures.ts'
 import { yamlText } from '../output/formats.ts'
 import type { Session } from '../session.ts'
-import { BYTES_MAX, readFileOrStdin, readText } from '../input/text-input.ts'
-import { commentsFor, leftComments, withName } from './report.ts'
-import { filesIn } from './compose-files.ts'
+import { BYTES_MAX, readFileOrStdin } from '../input/text-input.ts'
+import { commentsFor, leftComments } from './report.ts'
+import { filesIn, overridesOf, variablesOf } from './compose-files.ts'
 
 export async function importCompose(session: Session): Promise<number> {
   const { io } = session
@@ -29,7 +28,7 @@ export async function importCompose(session: Session): Promise<number> {
   const files = filesIn(cwd, io.env['HOME'])
   const isFile = (path: string): boolean => files.kindOf(path) === 'file'
   const variables = variablesOf(
-    session,
+    io,
     session.text('variables') ?? (isFile('.env') ? join(folder, '.env') : undefined),
   )
   const name = session.text('name') ?? variables.get('COMPOSE_PROJECT_NAME')
@@ -47,12 +46,12 @@ export async function importCompose(session: Session): Promise<number> {
   const hidden = withoutPrivateValues({ ...translated, variables: values }, secretsFolder)
   await writeSecrets(session, secretsFolder, hidden.files)
   const composed = { ...translated, documents: hidden.documents }
-  const overrides = ['yaml', 'yml']
-    .map((end) => `${basename(file).replace(/\.ya?ml$/, '')}.override.${end}`)
-    .filter(isFile)
   const leftBehind = [
     ...composed.leftBehind,
-    ...overrides.map((key) => ({ key, why: 'docker compose config | godwit import - merges it' })),
+    ...overridesOf(files, file).map((key) => ({
+      key,
+      why: 'docker compose config | godwit import - merges it',
+    })),
   ]
   if (!session.isText && session.output.format !== 'yaml') {
     await session.showItem('compose-import', { ...composed, leftBehind })
@@ -83,19 +82,4 @@ async function writeSecrets(
     throw new GodwitError(fileFailure(error, folder), { cause: error })
   }
   session.note(`passwords and other private values are in ${folder}, where godwit apply reads them`)
-}
-
-/** Returns the variables of the environment and of the env file. The environment takes precedence. */
-function variablesOf({ io }: Session, file: string | undefined): Variables {
-  const shell = {
-    get: (name: string) => (Object.hasOwn(io.env, name) ? io.env[name] : undefined),
-    unset: new Set<string>(),
-  }
-  if (file === undefined) return shell
-  try {
-    const values = readEnvFile(readText(io, file), file, shell)
-    return { ...shell, get: (name) => shell.get(name) ?? values.get(name) }
-  } catch (error) {
-    throw withName(error, file)
-  }
 }

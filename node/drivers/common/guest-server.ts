@@ -3,6 +3,7 @@ import { BlockList, connect, isIP, type Socket } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ServerAddress } from '../guest-port.ts'
+import { routeToGuest } from './lan-shim.ts'
 
 /** The time within which a guest's refusal of a connection arrives, even under TCG. */
 const REFUSAL_MS = 1_000
@@ -55,7 +56,7 @@ export const ownAddresses = (): string[] =>
  * REFUSAL_MS, and is then half-closed. The server's reaction to that, or its greeting, proves that the guest has
  * accepted it.
  */
-export function connectServer(
+export async function connectServer(
   {
     address,
     isForward,
@@ -69,6 +70,7 @@ export function connectServer(
   const family = isIP(address)
   const at = family === 6 ? `[${address}]:${port}` : `${address}:${port}`
   const refused = (why: string): GodwitError => new GodwitError({ code: 'IO', path: at, why })
+  if (!isForward && mayBeGuest(address, ownAddresses())) await routeToGuest(address)
   return new Promise((resolve, reject) => {
     if (network !== undefined && localAddress === undefined)
       return reject(

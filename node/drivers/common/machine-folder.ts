@@ -40,6 +40,8 @@ const recordSchema = z.object({
   cgroup: z.string(),
   /** For a container, the folders of the cgroups that hold the container's own processes. */
   groups: z.array(z.string()).optional(),
+  /** For a container, the devices of the host that it shares. */
+  sharedDevices: z.array(z.object({ name: z.string(), path: z.string(), number: z.number() })).optional(),
   /** Whether the container counts as stopped, and only has its disks mounted for `vm cp`. */
   isIdle: z.boolean().optional(),
   startedAt: z.string(),
@@ -107,7 +109,7 @@ export type MachineFolder = {
   file(name: string): string
 }
 
-const SOCKETS = ['qmp', 'console', 'screen', 'agent', 'nbd', 'memory'] as const
+const SOCKETS = ['qmp', 'console', 'screen', 'agent', 'nbd', 'memory', 'folder'] as const
 type SocketName = (typeof SOCKETS)[number]
 
 export function machineFolder(root: string, vm: VmId): MachineFolder {

@@ -24,6 +24,8 @@ import { searchPath } from './needs.ts'
 import { HOME, idOf } from './runc-config.ts'
 import { textOf } from '../../base/files.ts'
 import { unlessGone } from './groups.ts'
+import { expanded } from '../../vm/containers/container-process.ts'
+import { PRIVATE_WORD } from '../../vm/containers/env-file.ts'
 
 /** The output limit for each stream of a command, the same as in QEMU's guest agent. */
 const OUTPUT_BYTES_MAX = 16 * MIB
@@ -39,8 +41,11 @@ export async function runIn(
   stopping: AbortSignal,
 ): Promise<CommandResult> {
   if (container.describe().state === 'paused') throw wrongState(name, 'paused', 'given a command')
+  const hasPrivateWord = [path, ...args].some((word) => word.includes(PRIVATE_WORD))
+  const env = hasPrivateWord ? container.memberNamed(sidecar).env : []
+  const words = [path, ...args].map((word) => expanded(word, env))
   const spaces = `/proc/${container.pid}/ns`
-  const runc = ['runc', `--root=${HOME}/runc`, 'exec', '--ignore-paused', idOf(sidecar), path, ...args]
+  const runc = ['runc', `--root=${HOME}/runc`, 'exec', '--ignore-paused', idOf(sidecar), ...words]
   const child = enter([`--mount=${spaces}/mnt`, `--pid=${spaces}/pid_for_children`, ...runc], 'pipe')
   child.stdin?.on('error', () => {}).end(input)
   const streams = Promise.all([firstOf(child.stdout), firstOf(child.stderr)])

@@ -2,6 +2,7 @@
  * Builds the steps of a container's plan (plan.ts) that set up its NICs. NIC N is the container's ethN, with the
  * addresses that a VM would get. The functions are pure.
  */
+import { join } from 'node:path'
 import { NETWORK_MTU } from '../../../protocols/networks.ts'
 import { namespaceDescriptor, tapDescriptor, type Veth } from '../network/taps.ts'
 import { forwardsOf } from '../../vm/forwards.ts'
@@ -12,6 +13,7 @@ import { HOME } from './runc-config.ts'
 import { inGroup } from '../common/loopback-means.ts'
 import { BACKLOG } from '../common/tools.ts'
 import type { BridgePort } from '../network/linux/bridge-ports.ts'
+import { isOnLink } from '../../vm/nic-rules.ts'
 
 export type Step = readonly [name: string, ...words: (number | string)[]]
 
@@ -29,10 +31,25 @@ export type Card = Nic & {
   readonly mtu: number
   readonly veth?: Veth
   readonly port?: Port
+  /** The host's NIC on which a NIC on the LAN is a macvlan. */
+  readonly parent?: string
   readonly nat?: Nat | undefined
 }
 
+/** What the containers of a spec say about names. */
+export type Naming = {
+  readonly name: string
+  /** Further names of the container itself. */
+  readonly aliases: readonly string[]
+  readonly hosts: Readonly<Record<string, string>>
+  readonly nameServers: readonly string[]
+  readonly searchDomains: readonly string[]
+  /** Whether its programs may expect Docker's resolver. */
+  readonly isOfStack: boolean
+}
+
 const NET = `${HOME}/net`
+const RESOLVER = '127.0.0.11'
 /**
  * The MTU of a `user` NIC. slirp4netns copies each packet, so large packets are faster, and they never reach a physical
  * network.
@@ -62,18 +79,16 @@ const metricOf = ({ index }: Card): number => 100 * (index + 1)
  * Returns the container's hostname, hosts and resolver files, by path. A system container that uses DHCP runs its own
  * client, and keeps its own resolv.conf.
  */
-export function hostFiles(
-  name: string,
-  cards: readonly Card[],
-  isSystem: boolean,
-  aliases: readonly string[] = [],
-): Record<string, string> {
-  const fixed = cards.filter((card) => card.port && !usesDhcp(card)).map(({ index }) => `eth${index}`)
-  const own = cards[0]?.address?.split('/')[0] ?? '127.0.1.1'
+export function hostFiles(naming: Naming, cards: readonly Card[], isSystem: boolean): Record<string, string> {
+  const { aliases, hosts, name } = naming
+  const others = Object.entries(hosts).map(([host, address]) => `${address} ${host}\n`)
+  const fixed = cards.filter((card) => isOnLink(card) && !usesDhcp(card)).map(({ index }) => `eth${index}`)
+  const first = naming.isOfStack ? (cards.find(({ veth }) => veth) ?? cards[0]) : cards[0]
+  const own = first?.address?.split('/')[0] ?? '127.0.1.1'
   return {
     '/etc/hostname': `${name}\n`,
-    '/etc/hosts': `127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n${own} ${[name, ...new Set(aliases)].join(' ')}\n`,
-    ...(!(isSystem && learnsResolvers(cards)) && { '/etc/resolv.conf': resolversOf(cards) }),
+    '/etc/hosts': `127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n${own} ${[name, ...new Set(aliases)].join(' ')}\n${others.join('')}`,
+    ...(!(isSystem && learnsResolvers(naming, cards)) && { '/etc/resolv.conf': resolversOf(naming, cards) }),
     // NICs with a fixed address are marked as unmanaged, or systemd-networkd would drop the address and use DHCP.
     ...(isSystem &&
       fixed.length > 0 && {
@@ -82,19 +97,42 @@ export function hostFiles(
   }
 }
 
+const routersOf = (cards: readonly Card[]): string[] => cards.flatMap(({ veth }) => veth?.gateway ?? [])
+
+/** Whether the container gets resolver.pl. One router alone can answer all its questions, unless it names servers. */
+const hasResolver = ({ isOfStack, nameServers }: Naming, cards: readonly Card[]): boolean =>
+  routersOf(cards).length > (isOfStack || nameServers.length > 0 ? 0 : 1)
+
 /**
- * Returns the text of resolv.conf. If a NIC is on a Godwit network, only routers are listed: they alone know their
- * network's names, and a resolver accepts the first "no such name".
+ * Returns the text of resolv.conf. If a NIC is on a Godwit network, the servers of other NICs are left out: only a
+ * router knows its network's names, and a resolver accepts the first "no such name".
  */
-function resolversOf(cards: readonly Card[]): string {
-  const routed = cards.filter(({ veth }) => veth !== undefined)
-  const servers = (routed.length > 0 ? routed : cards).flatMap(({ nameServers = [] }) => nameServers)
-  return (
-    (routed.length > 0 ? 'search internal\n' : '') + servers.map((each) => `nameserver ${each}\n`).join('')
-  )
+function resolversOf(naming: Naming, cards: readonly Card[]): string {
+  const routers = routersOf(cards)
+  const ofCards = routers.length > 0 ? routers : cards.flatMap(({ nameServers = [] }) => nameServers)
+  const others = naming.nameServers.length > 0 ? naming.nameServers : ofCards
+  // The other servers stay listed behind resolver.pl, because it answers no queries over TCP.
+  const servers = [...(hasResolver(naming, cards) ? [RESOLVER] : []), ...others]
+  const domains = [...(routers.length > 0 ? ['internal'] : []), ...naming.searchDomains]
+  const lines = servers.map((each) => `nameserver ${each}\n`).join('')
+  return domains.length > 0 && lines !== '' ? `search ${domains.join(' ')}\n${lines}` : lines
 }
 
-const learnsResolvers = (cards: readonly Card[]): boolean => cards.some(usesDhcp) && resolversOf(cards) === ''
+const learnsResolvers = (naming: Naming, cards: readonly Card[]): boolean =>
+  cards.some(usesDhcp) && resolversOf(naming, cards) === ''
+
+function resolverSteps(naming: Naming, cards: readonly Card[]): Step[] {
+  if (!hasResolver(naming, cards)) return []
+  const routers = routersOf(cards)
+  const servers = naming.nameServers.length > 0 ? naming.nameServers : routers.slice(0, 1)
+  const ready = `${HOME}/resolver`
+  const script = ['perl', join(import.meta.dirname, 'resolver.pl'), ready, routers.join(), servers.join()]
+  return [
+    ['run', 'nsenter', `--net=${NET}`, 'ip', 'link', 'set', 'lo', 'up'],
+    ['helper', 'resolver', 'nsenter', `--net=${NET}`, ...script],
+    ['wait', ready],
+  ]
+}
 
 /**
  * Returns steps that make the supervisor keep each router's namespace and a file with the NIC's name open, on the
@@ -111,7 +149,8 @@ export const routerSteps = (cards: readonly Card[]): Step[] =>
         ],
   )
 
-export function cardSteps(name: string, cards: readonly Card[], isSystem: boolean): Step[] {
+export function cardSteps(naming: Naming, cards: readonly Card[], isSystem: boolean): Step[] {
+  const { name } = naming
   const batch = ['nsenter', `--net=${NET}`, 'ip', '-batch', 'cards']
   const dynamic = isSystem ? [] : cards.filter(usesDhcp)
   return [
@@ -119,12 +158,32 @@ export function cardSteps(name: string, cards: readonly Card[], isSystem: boolea
     ['file', 'cards', ['link set lo up', ...cards.flatMap(addressLines), ''].join('\n')],
     // A system container's NICs are configured at each boot, because it may take them down when it reboots.
     [isSystem ? 'at-boot' : 'run', ...batch],
-    ...dynamic.flatMap((card, at) => dhcpSteps(name, card, at === 0 && learnsResolvers(cards))),
+    ...dynamic.flatMap((card, at) => dhcpSteps(name, card, at === 0 && learnsResolvers(naming, cards))),
+    ...resolverSteps(naming, cards),
   ]
 }
 
 function deviceSteps(name: string, card: Card): Step[] {
-  const { index, mtu, nat, port, veth } = card
+  const { index, mtu, nat, parent, port, veth } = card
+  if (parent !== undefined)
+    return [
+      [
+        'run',
+        'ip',
+        'link',
+        'add',
+        'link',
+        parent,
+        'name',
+        `eth${index}`,
+        'netns',
+        NET,
+        'type',
+        'macvlan',
+        'mode',
+        'bridge',
+      ],
+    ]
   if (port !== undefined) return bridgeSteps(card, port)
   if (veth !== undefined) {
     const router = `--net=/proc/1/fd/${namespaceDescriptor(index)}`

@@ -29,11 +29,12 @@ import { releaseDisks, type RunningGuest } from '../qemu/disks/captures/frozen-d
 import { GuestProcess } from '../qemu/guest-process.ts'
 import { ServedDisks } from '../qemu/disks/files/served-disks.ts'
 import type { LoopbackGuard } from '../common/loopback-guard.ts'
-import { freeze, killGroups, thaw, usageIn } from './groups.ts'
+import { followDevices } from './shared-devices.ts'
+import { freeze, killGroups, oomKillsIn, thaw, usageIn } from './groups.ts'
 import { hold } from './hold.ts'
 import { checkRoom, isFull } from './room.ts'
 import { bundleOf, HOME } from './runc-config.ts'
-import { foldersOf } from '../../vm/containers/container-folders.ts'
+import { foldersOf } from '../../vm/host-offers.ts'
 import { runProgram } from '../../base/program.ts'
 
 /** The time that the supervisor gets for a kill or a reset. A kill flushes the container's cached writes. */
@@ -52,6 +53,8 @@ type ContainerParts = {
   readonly disksFolder: string
   readonly onChange: (machine: Machine) => void
   readonly loopback?: LoopbackGuard | undefined
+  /** Is called when Linux has killed a process of the container for lack of memory. */
+  readonly onOutOfMemory?: () => void
 }
 
 export class Container {
@@ -64,7 +67,10 @@ export class Container {
   readonly sockets = new Set<Socket>()
   /** Why this peer has killed the container, if it has. */
   fault: string | undefined
-  readonly #terms: ContainerParts
+  /** The devices of the host that the container shares, and that are unplugged. */
+  absentDevices: readonly string[] = []
+  #terms: ContainerParts
+  #oomKills = 0
   readonly #groups: readonly string[]
   readonly #slots: readonly number[]
   /** The mount points of the container's writable disks. */
@@ -129,6 +135,15 @@ export class Container {
         this.fault = `the file system of disk ${slot} has failed${isFullNow ? ", because its host's disk is full" : ''}; its next start checks it`
         return void this.kill().catch(() => {})
       }
+    const oomKills = oomKillsIn(this.#groups)
+    if (oomKills > this.#oomKills) this.#terms.onOutOfMemory?.()
+    this.#oomKills = oomKills
+    const { absent, renumbered } = followDevices(this.home, this.#terms.record.sharedDevices ?? [])
+    this.absentDevices = absent
+    if (renumbered.length > 0 && this.#paused === undefined) {
+      this.fault = `its device ${renumbered.join(', ')} was plugged in again, so it restarts`
+      await this.#order('stop')
+    }
     await this.#setPaused(this.#paused === 'operator' ? 'operator' : isFullNow ? 'disk-full' : undefined)
     if (this.#user !== undefined) return
     if (!this.#isReleased) await releaseDisks(qmp)
@@ -152,6 +167,20 @@ export class Container {
     onChange(this.describe())
   }
 
+  /** Records the spec of the running container, after the rules of its NICs have changed. */
+  noteSpec(spec: string): Promise<Machine> {
+    return this.#inTurn(async () => {
+      const record = {
+        ...this.#terms.record,
+        spec,
+        paused: this.#paused === 'operator' ? this.#paused : undefined,
+      }
+      await changeRecord(this.#terms.folder, record)
+      this.#terms = { ...this.#terms, record }
+      return this.describe()
+    })
+  }
+
   pause(): Promise<void> {
     return this.#inTurn(() => this.#setPaused('operator'))
   }
@@ -161,13 +190,13 @@ export class Container {
     await this.#inTurn(() => this.#setPaused(undefined))
   }
 
-  /** Restarts the container's command, and keeps its mounts and NICs. */
   /** The sign of life of a container is its own process, whose end also ends the container. */
   life(): Life {
     const boot = `${this.#terms.record.startedAt} ${this.#init().trim()}`
     return { boot, ...(this.#paused === undefined && { sign: 'process' }) }
   }
 
+  /** Restarts the container's command, and keeps its mounts and NICs. */
   reset(): Promise<void> {
     const { name } = this.#terms.record
     return this.#inTurn(async () => {
@@ -223,15 +252,19 @@ export class Container {
     return textOf(join(this.home, 'started'), 'utf8')
   }
 
-  /** Returns the root folder and the user of the main container or of a sidecar. */
-  memberNamed(sidecar: string | undefined): { root: string; user: { uid: number; gid: number } } {
+  /** Returns the root folder, the user and the variables of the main container or of a sidecar. */
+  memberNamed(sidecar: string | undefined): {
+    root: string
+    user: { uid: number; gid: number }
+    env: string[]
+  } {
     const bundle = join(this.home, bundleOf(sidecar))
     const root = `/proc/${this.pid}/root/proc/${Number(textOf(join(bundle, 'init')))}/root`
     if (!existsSync(root)) throw wrongState(sidecar ?? this.#terms.record.name, 'stopped', 'reached')
     const { process } = JSON.parse(textOf(join(bundle, 'config.json'), 'utf8')) as {
-      process: { user: never }
+      process: { user: never; env: string[] }
     }
-    return { root, user: process.user }
+    return { root, user: process.user, env: process.env }
   }
 
   async sync(): Promise<void> {

@@ -3,6 +3,7 @@
  * guest, each container has a keeper and a machine folder. Invariant: `exited` is sent only when no process is left in
  * the container's control groups, and the keeper's lock allows no second start before.
  */
+import { hash } from 'node:crypto'
 import { readdir, rm } from 'node:fs/promises'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -26,15 +27,30 @@ import { LOCK_SECONDS, READY_MS } from '../qemu/guest-start.ts'
 import type { QemuMachine } from '../qemu/machine.ts'
 import { Container } from './container.ts'
 import { clearAway, FAILED, type Host, startContainer } from './start.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
+import type { VmMarks } from '../../vm/vm-marks.ts'
+import { UNPLUGGED } from '../common/host-offers.ts'
+import type { HeldMemory } from '../driver.ts'
+import { OUT_OF_MEMORY } from './plan.ts'
+import { sharedLimitMiB, SharedMemory } from './shared-memory.ts'
+import { join } from 'node:path'
+import { textOf } from '../../base/files.ts'
 
-type ContainerDriverOptions = Host & {
+/** A container keeps its mark for this long after a process of it was killed for lack of memory. */
+const OUT_OF_MEMORY_MS = 24 * 3_600_000
+
+type ContainerDriverOptions = Omit<Host, 'shared'> & {
+  /** The host's memory less what it keeps for itself, and what it has promised of that. */
+  readonly memory?: { readonly allMiB: number; held(): HeldMemory } | undefined
   readonly folder: string
   readonly disksFolderOf: (vm: VmId) => string
   readonly send: (event: MachineEvent) => void
 }
 
 export class Containers {
-  readonly #terms: ContainerDriverOptions
+  readonly #terms: ContainerDriverOptions & Pick<Host, 'shared'>
+  /** When Linux has last killed a process of each container for lack of memory. */
+  readonly #outOfMemoryMs = new Map<VmId, number>()
   readonly #running = new Map<VmId, { readonly container: Container; readonly reported: Promise<void> }>()
   readonly #starting = new Set<VmId>()
   /** The stopped containers whose disks are mounted for `vm cp`. They are never reported as running. */
@@ -43,11 +59,39 @@ export class Containers {
   #isClosed = false
 
   constructor(terms: ContainerDriverOptions) {
-    this.#terms = terms
+    const { folder, memory } = terms
+    const name = `godwit-containers-${hash('sha256', folder).slice(0, 8)}`
+    const onKill = (group: string): void => {
+      for (const [vm, { container }] of this.#running)
+        if (group.includes(vm)) container.fault = `${OUT_OF_MEMORY}: a VM of its host needs the memory`
+    }
+    const shared =
+      memory && new SharedMemory(name, () => sharedLimitMiB(memory.allMiB, memory.held()), onKill)
+    this.#terms = { ...terms, ...(shared && { shared }) }
     terms.loopback?.onChange(() => {
       for (const [vm, { container }] of this.#running)
         terms.send({ kind: 'loopback', vm, open: container.describe().loopbackOpen })
     })
+  }
+
+  /** Adapts the common limit of the containers to the memory that this host has promised to others. */
+  async limitMemory(): Promise<void> {
+    await this.#terms.shared?.limit()
+  }
+
+  marksOf(vm: VmId): VmMarks {
+    const atMs = this.#outOfMemoryMs.get(vm) ?? 0
+    const [device] = this.#running.get(vm)?.container.absentDevices ?? []
+    return {
+      ...(Date.now() - atMs < OUT_OF_MEMORY_MS && { outOfMemoryAt: new Date(atMs).toISOString() }),
+      ...(device && { deviceFault: { device, why: UNPLUGGED } }),
+    }
+  }
+
+  /** Returns how often a running container's supervisor has started one of its members again after a failure. */
+  restartsOf(vm: VmId): number {
+    const home = this.#running.get(vm)?.container.home
+    return home === undefined ? 0 : Number(textOf(join(home, 'restarts')))
   }
 
   folderOf(vm: VmId): MachineFolder {
@@ -86,7 +130,10 @@ export class Containers {
       throw new Error(
         `it runs under process ${processes.guest.pid}, but ${folder.file('machine.json')} is damaged`,
       )
-    else this.#watch(record, processes)
+    else {
+      this.#terms.links?.adopt(vm, specOf({ spec: record.spec ?? '' }))
+      this.#watch(record, processes)
+    }
   }
 
   start(machine: QemuMachine): Promise<Machine> {
@@ -94,11 +141,25 @@ export class Containers {
     return this.#inTurn(vm, async () => {
       if (this.#running.has(vm)) throw wrongState(name, 'running', 'started')
       this.#starting.add(vm)
-      const { processes, record } = await startContainer(machine, this.folderOf(vm), this.#terms).finally(
-        () => this.#starting.delete(vm),
-      )
-      return this.#watch(record, processes).describe()
+      try {
+        const { processes, record } = await startContainer(machine, this.folderOf(vm), this.#terms)
+        return this.#watch(record, processes).describe()
+      } catch (error) {
+        this.#noteEnd(vm, (error as Error).message)
+        throw error
+      } finally {
+        this.#starting.delete(vm)
+        this.#removeIdleGroup()
+      }
     })
+  }
+
+  #noteEnd(vm: VmId, why = ''): void {
+    if (why.includes(OUT_OF_MEMORY)) this.#outOfMemoryMs.set(vm, Date.now())
+  }
+
+  #removeIdleGroup(): void {
+    if (this.#running.size + this.#starting.size === 0) this.#terms.shared?.remove()
   }
 
   /**
@@ -133,7 +194,9 @@ export class Containers {
   ): Container {
     const folder = this.folderOf(record.vm)
     const disksFolder = this.#terms.disksFolderOf(record.vm)
-    return new Container({ folder, record, processes, disksFolder, onChange, loopback: this.#terms.loopback })
+    const onOutOfMemory = (): void => this.#noteEnd(record.vm, OUT_OF_MEMORY)
+    const { loopback } = this.#terms
+    return new Container({ folder, record, processes, disksFolder, onChange, onOutOfMemory, loopback })
   }
 
   #watch(record: MachineRecord, processes: Processes): Container {
@@ -160,6 +223,8 @@ export class Containers {
     const end = endOf(await readExit(folder), await messages(folder), fault)
     if (!(await clearAway(folder, record))) return false
     this.#running.delete(vm)
+    this.#noteEnd(vm, end.detail)
+    this.#removeIdleGroup()
     this.#terms.send({ kind: 'exited', vm, epoch, ...end })
     return true
   }
@@ -188,6 +253,7 @@ export class Containers {
       if (this.#running.has(vm) || (record !== undefined && !(await revokePermit(folder, LOCK_SECONDS))))
         throw wrongState(record?.name ?? vm, 'running', 'forgotten')
       await rm(folder.path, { recursive: true, force: true })
+      this.#outOfMemoryMs.delete(vm)
     })
   }
 

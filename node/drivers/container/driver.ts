@@ -3,6 +3,7 @@
  * folder under `containers/` in the data folder. The other modules of this folder are loaded only when the host has a
  * container, or starts one.
  */
+import { randomUUID } from 'node:crypto'
 import { existsSync, readdirSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -14,7 +15,7 @@ import { wrongState } from '../common/failures.ts'
 import { machineFolder } from '../common/machine-folder.ts'
 import { answer, type Starts, withDone } from '../common/waits.ts'
 import { WorkInProgress } from '../common/work.ts'
-import type { Driver } from '../driver.ts'
+import type { Driver, HeldMemory } from '../driver.ts'
 import type { GuestPath, GuestPort, GuestSocket, GuestVm } from '../guest-port.ts'
 import type { Guests, MachineEvent } from '../guests.ts'
 import type { RunningGuest } from '../qemu/disks/captures/frozen-disks.ts'
@@ -25,8 +26,12 @@ import type { Container } from './container.ts'
 import type { Containers } from './containers.ts'
 import { whyNoContainers } from './needs.ts'
 import type { SettingsStores } from './settings.ts'
+import type { Offered } from './start-check.ts'
+import type { Plugs } from '../../vm/plugging.ts'
+import { writeSpec } from '../../vm/spec/stored-spec.ts'
 
-type Options = {
+type Options = Pick<Offered, 'devices' | 'links'> & {
+  readonly memory?: { readonly allMiB: number; held(): HeldMemory }
   readonly folder: string
   /** The host's folders that containers may mount, by name. */
   readonly folders?: Readonly<Record<string, string>>
@@ -39,22 +44,42 @@ type Options = {
 export type ContainerDriver = Driver<DiskFile> & {
   /** Gives the QEMU driver, which manages the disks, access to a running container for captures. */
   runningGuest(vm: VmId): Promise<RunningGuest | undefined>
+  /** Resolves once the containers have left the memory that this host has promised to others. */
+  leaveMemory(): Promise<void>
   close(): Promise<void>
 }
 
 export function containerDriver(
   { capture, disks, files, workOn }: Pick<Driver<DiskFile>, 'capture' | 'disks' | 'files' | 'workOn'>,
-  { folder: dataDir, folders = {}, loopback, starts = (_, work) => work(), stores, taps }: Options,
+  {
+    devices,
+    folder: dataDir,
+    folders = {},
+    links,
+    loopback,
+    memory,
+    starts = (_, work) => work(),
+    stores,
+    taps,
+  }: Options,
 ): ContainerDriver {
   const folder = join(dataDir, 'containers')
   const work = new WorkInProgress()
   const handlers: ((event: MachineEvent) => void)[] = []
+  let opened: Containers | undefined
+  const leaveMemory = async (): Promise<void> => (await loaded)?.limitMemory()
+  const runs = new Map<VmId, number>()
+  const life = randomUUID()
   const open = async (): Promise<Containers> => {
     const { Containers } = await import('./containers.ts')
     const { settingsOf } = await import('./settings.ts')
-    return new Containers({
+    return (opened = new Containers({
       folder,
       folders,
+      devices,
+      links,
+      memory,
+      countRun: (vm, change) => void runs.set(vm, (runs.get(vm) ?? 0) + change),
       work,
       ...(taps && { taps }),
       loopback,
@@ -62,7 +87,7 @@ export function containerDriver(
         disks.pools?.().find(({ vms }) => vms.includes(vm))?.path ?? join(dataDir, 'disks'),
       settingsOf: (machine, slot) => settingsOf(machine, slot, disks, stores),
       send: (event) => handlers.forEach((handler) => handler(event)),
-    })
+    }))
   }
   let loaded = existsSync(folder) && readdirSync(folder).length > 0 ? open() : undefined
   const load = (): Promise<Containers> =>
@@ -92,7 +117,7 @@ export function containerDriver(
     guests,
     disks,
     checkStart: withDone(async (spec: VmSpec) =>
-      (await import('./start-check.ts')).checkStart(spec, folders),
+      (await import('./start-check.ts')).checkStart(spec, { devices, folders, links }),
     ),
     ...(capture && { capture }),
     ...(files && { files }),
@@ -100,6 +125,16 @@ export function containerDriver(
     console: access,
     health: access,
     folders: Object.keys(folders),
+    marksOf: (vm) => opened?.marksOf(vm) ?? {},
+    runsOf: (vm) => `${life} ${runs.get(vm) ?? 0} ${opened?.restartsOf(vm) ?? 0}`,
+    leaveMemory,
+    // A failure here is met again by the next start, which reports it.
+    limitMemory: () => void leaveMemory().catch(() => {}),
+    plug: withDone(async (vm: VmId, { spec }: Plugs) => {
+      const container = await needed(vm, 'changed')
+      await links?.filter(vm, spec, true)
+      return container.noteSpec(writeSpec(spec))
+    }),
     copy(order, off, done) {
       const copy = async (): Promise<GuestSocket> => {
         const { copyFiles } = await import('./file-copy.ts')

@@ -149,3 +149,11 @@ export function usageIn(folders: readonly string[]): Pick<ProcessUsage, 'cpuSeco
     memoryBytes: Math.max(0, used - number('memory.stat', /^inactive_file (\d+)/m)),
   }
 }
+
+/** Returns how many processes Linux has killed in the cgroups for lack of memory. Version 1 counts each group on its own. */
+export const oomKillsIn = (folders: readonly string[]): number =>
+  folders
+    .filter((folder) => fileIn([folder], 'memory.stat') !== undefined)
+    .flatMap(treeOf)
+    .map((folder) => textIn([folder], 'memory.events.local') || textIn([folder], 'memory.oom_control'))
+    .reduce((sum, text) => sum + Number(/^oom_kill (\d+)/m.exec(text)?.[1] ?? 0), 0)

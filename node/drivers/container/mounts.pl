@@ -227,6 +227,15 @@ $STEP{text} = sub {
 
 $STEP{folder} = sub {
   my ($target, $is_read_only, $top, $subpath, $name) = @_;
+  my $file;
+  return view($target, $file, $is_read_only, 1) if $subpath eq '' && -f $top && open $file, '<', $top;
+  # As in Docker, a missing part of a writable folder is made.
+  my $made = '';
+  for my $step ($is_read_only || inside($top, $subpath) ? () : split m{/}, $subpath) {
+    my $around = inside($top, $made) // last;
+    mkdir(path_of($around) . "/$step") and chmod 0755, path_of($around) . "/$step";
+    $made .= "/$step";
+  }
   view($target, inside($top, $subpath) // die("its host lacks $top/$subpath, for the folder $name\n"), $is_read_only, 1);
 };
 

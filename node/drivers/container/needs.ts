@@ -7,6 +7,7 @@ import { closingOthers } from '../../../protocols/descriptors.ts'
 import { textOf } from '../../base/files.ts'
 import type { VmSpec } from '../../vm/spec/spec.ts'
 import { identityOf } from '../common/tools.ts'
+import { isOnLink } from '../../vm/nic-rules.ts'
 
 /** Each program with its Debian package. */
 const PROGRAMS = {
@@ -18,6 +19,9 @@ const PROGRAMS = {
   nsenter: 'util-linux',
   slirp4netns: 'slirp4netns',
 }
+
+/** The init for `container.init`. It is linked statically, so it runs in any image. */
+export const TINI = '/usr/bin/tini-static'
 
 export const searchPath = (): string => `${process.env['PATH']}:/usr/sbin:/sbin`
 
@@ -32,9 +36,7 @@ export function whyNoContainers(nics: VmSpec['nics'] = []): string | undefined {
     .split('.')
     .map((part) => Number.parseInt(part))
   if (major * 1_000 + minor < 5_019) return 'containers need Linux 5.19 or later, or `isolation: vm`'
-  const usesDhcp = nics.some(
-    ({ address, address6, kind }) => kind === 'bridge' && (address ?? address6) === undefined,
-  )
+  const usesDhcp = nics.some((nic) => isOnLink(nic) && (nic.address ?? nic.address6) === undefined)
   const folders = searchPath().split(':')
   const missing = Object.entries({ ...PROGRAMS, ...(usesDhcp && { busybox: 'busybox' }) }).filter(
     ([program]) => !folders.some((folder) => existsSync(join(folder, program))),

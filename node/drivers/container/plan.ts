@@ -15,7 +15,12 @@ import type { QemuMachine } from '../qemu/machine.ts'
 import { type Card, cardSteps, hostFiles, routerSteps, type Step } from './cards.ts'
 import { type Groups, HYBRID } from './groups.ts'
 import { bindText, bundleOf, HOME, idOf, IDS, runcConfig, sharedLimits } from './runc-config.ts'
-import { readHostFolder } from '../../vm/containers/container-folders.ts'
+import { commandOf, isCommand } from '../../vm/check-text.ts'
+import { sharesMemory } from '../../vm/containers/container-limits.ts'
+import { systemCalls } from '../common/system-calls.ts'
+import { TINI } from './needs.ts'
+import { fileOfDevice, type SharedDevice } from './shared-devices.ts'
+import { readHostFolder, readSharedDevice } from '../../vm/host-offers.ts'
 
 /**
  * A container or sidecar with its command. `emptying` is the token that requests the deletion of its written files
@@ -37,25 +42,12 @@ type PlanInputs = {
   readonly isIdle: boolean
   /** The host's architecture, as `process.arch` names it. */
   readonly arch: string
+  readonly devices?: readonly SharedDevice[]
+  /** The host's address on its LAN. */
+  readonly hostAddress?: string | undefined
+  /** The file with the host's time zone, if it has one. */
+  readonly zoneFile?: string | undefined
 }
-
-/** The numbers of the system calls that the Perl scripts use, on x64 and on arm64. */
-const SYSTEM_CALLS = {
-  dup3: [292, 24],
-  fsync: [74, 82],
-  mknodat: [259, 33],
-  mount: [165, 40],
-  mount_setattr: [442, 442],
-  move_mount: [429, 429],
-  open_tree: [428, 428],
-  openat2: [437, 437],
-  prctl: [157, 167],
-  setfsgid: [123, 152],
-  setfsuid: [122, 151],
-  syncfs: [306, 267],
-  umount2: [166, 39],
-  unshare: [272, 97],
-} as const
 
 export function planOf(machine: QemuMachine, terms: PlanInputs): Step[] {
   const { arch, cards, folder, groups, members } = terms
@@ -64,15 +56,27 @@ export function planOf(machine: QemuMachine, terms: PlanInputs): Step[] {
   const sidecars = members.flatMap(({ sidecar }) => sidecar ?? [])
   // Sidecar and service names go into /etc/hosts. The network's DNS resolves them only while the VM is healthy, and its
   // containers may need each other to become healthy.
-  const aliases = sidecars.length === 0 ? [] : [...sidecars, ...(spec.services ?? [])].flatMap(spellingsOf)
-  const etc = hostFiles(name, cards, isSystem, aliases)
+  const aliases =
+    sidecars.length === 0 && spec.stack === undefined
+      ? []
+      : [...sidecars, ...(spec.services ?? [])].flatMap(spellingsOf)
+  const hosts = members.flatMap(({ keys }) => Object.entries(keys.hosts ?? {}))
+  const naming = {
+    name: spec.container?.hostname ?? name,
+    aliases: [...aliases, ...members.flatMap(({ keys, sidecar }) => (sidecar && keys.hostname) || [])],
+    hosts: Object.fromEntries(
+      hosts.flatMap(([host, to]) =>
+        to === 'host' ? (terms.hostAddress ? [[host, terms.hostAddress]] : []) : [[host, to]],
+      ),
+    ) as Record<string, string>,
+    nameServers: members.find(({ keys }) => keys.nameServers)?.keys.nameServers ?? [],
+    searchDomains: members.flatMap(({ keys }) => keys.searchDomains ?? []),
+    isOfStack: spec.stack !== undefined,
+  }
+  const etc = hostFiles(naming, cards, isSystem)
   const markOf = (slot: number): string => folder.file(`formatting${slot}`)
-  const calls = Object.entries(SYSTEM_CALLS).flatMap(([call, [x64, arm64]]) => [
-    call,
-    arch === 'x64' ? x64 : arm64,
-  ])
   return [
-    ['calls', ...calls],
+    ['calls', ...[...systemCalls(arch)].flat()],
     [
       'claim',
       `${HOME}.lock`,
@@ -89,7 +93,8 @@ export function planOf(machine: QemuMachine, terms: PlanInputs): Step[] {
     ['helper', 'storage daemon', ...daemonOf(machine, folder)],
     ['namespaces', IDS.size],
     ...Object.entries(etc).map(([path, text]): Step => ['etc', basename(path), text]),
-    ...cardSteps(name, cards, isSystem),
+    ...cardSteps(naming, cards, isSystem),
+    ...hostFileSteps(terms),
     ['wait', 'daemon'],
     ['changes', markOf(CHANGES_SLOT), ...sidecars],
     ...slotted(spec).flatMap((disk): Step[] =>
@@ -99,10 +104,64 @@ export function planOf(machine: QemuMachine, terms: PlanInputs): Step[] {
     ...(sidecars.length === 0 ? [] : [['limits', ...sharedLimits(spec)] as const]),
     ['console', folder.serialLog, folder.socket('console')],
     ...members.flatMap((member) => memberSteps(machine, member, Object.keys(etc), terms)),
-    [
-      terms.isIdle ? 'idle' : 'supervise',
-      `it has run out of memory, with a limit of ${spec.memoryMiB} MiB; \`godwit vm set ${name} --memory SIZE\` changes that`,
-    ],
+    [terms.isIdle ? 'idle' : 'supervise', whyKilled(machine)],
+  ]
+}
+
+/** The words in the supervisor's log for a process that Linux has killed. */
+export const OUT_OF_MEMORY = 'it has run out of memory'
+
+function whyKilled({ name, spec }: QemuMachine): string {
+  const shared = 'the containers of its host have used all that its VMs leave'
+  const own = `with a limit of ${spec.memoryMiB} MiB; \`godwit vm set ${name} --memory SIZE\` changes that`
+  if (spec.memoryLimit !== undefined) return `${OUT_OF_MEMORY}: ${shared}`
+  return `${OUT_OF_MEMORY}, ${own}${sharesMemory(spec) ? `, unless ${shared}` : ''}`
+}
+
+const INIT = { path: '/dev/init', source: 'tini' }
+
+/** Returns the steps that put the host's devices, its init and its time zone into the supervisor's folder. */
+function hostFileSteps({ devices = [], members, zoneFile }: PlanInputs): Step[] {
+  const bind = (from: string, to: string): Step[] => [
+    ['file', to, ''],
+    ['bind', from, to],
+  ]
+  const hasZone = zoneFile !== undefined && members.some(({ keys }) => keys.localTime)
+  return [
+    ...devices.map(({ name, number }): Step => ['device', fileOfDevice(name), number]),
+    ...(members.some(({ keys }) => keys.init) ? bind(TINI, INIT.source) : []),
+    ...(hasZone
+      ? [
+          ...bind(zoneFile, 'localtime'),
+          ['etc', 'timezone', `${zoneFile.replace(/.*zoneinfo\//, '')}\n`] as const,
+        ]
+      : []),
+  ]
+}
+
+/** Returns the mounts of those files in one container, with the numbers of its devices. */
+function hostBinds({ keys }: Planned, { devices = [], isIdle, zoneFile }: PlanInputs) {
+  const own = (keys.devices ?? []).map(readSharedDevice).flatMap(({ name, path }) => {
+    const device = devices.find((each) => each.name === name)
+    return device ? { path: path ?? device.path, source: fileOfDevice(name), number: device.number } : []
+  })
+  const zone = [
+    { path: '/etc/localtime', source: 'localtime' },
+    { path: '/etc/timezone', source: 'etc/timezone' },
+  ]
+  const binds = [...own, ...(keys.init ? [INIT] : []), ...(keys.localTime && zoneFile ? zone : [])]
+  return { binds: isIdle ? [] : binds, numbers: own.map(({ number }) => number) }
+}
+
+/** Returns the steps that tell the supervisor what a container waits for, and how its own health is checked. */
+function orderSteps({ spec }: QemuMachine, { command, keys, sidecar }: Planned): Step[] {
+  const checks = (spec.health?.checks ?? []).filter(isCommand).map((check) => commandOf(check, undefined))
+  const check = checks
+    .find((each) => each.sidecar === sidecar)
+    ?.words.map((word) => expanded(word, command.env))
+  return [
+    ...(keys.after ?? []).map((other): Step => ['after', idOf(other.sidecar), other.until]),
+    ...(check === undefined ? [] : [['check', ...check] as const]),
   ]
 }
 
@@ -116,7 +175,7 @@ function memberSteps(
   etc: readonly string[],
   terms: PlanInputs,
 ): Step[] {
-  const { command, emptying, sidecar, slot } = member
+  const { command, emptying, keys, sidecar, slot } = member
   const id = idOf(sidecar)
   const bundle = bundleOf(sidecar)
   const mounts = mountsOf(machine.spec, member).map((mount, at) => ({
@@ -130,7 +189,8 @@ function memberSteps(
     terms.members.length === 1 ? terms.groups : { ...terms.groups, path: `${terms.groups.path}/${id}` }
   // A container that is only mounted for `vm cp` gets a program that always exists, because runc looks for the program
   // even if it does not start it.
-  const process = terms.isIdle ? { ...command, argv: ['/proc/self/exe'] } : command
+  const argv = terms.isIdle ? ['/proc/self/exe'] : [...(keys.init ? [INIT.path, '--'] : []), ...command.argv]
+  const { binds, numbers } = hostBinds(member, terms)
   const refusesSetId = mounts.some(
     ({ folder = '', readOnly }) => readOnly !== true && terms.setuidFolders.includes(folder),
   )
@@ -150,11 +210,24 @@ function memberSteps(
     [
       'config',
       bundle,
-      JSON.stringify(runcConfig(machine, process, groups, [...mounts, ...ofHost], refusesSetId)),
+      JSON.stringify(
+        runcConfig(
+          machine,
+          { ...command, argv },
+          groups,
+          [...mounts, ...ofHost, ...binds],
+          refusesSetId,
+          terms.isIdle ? {} : keys,
+          numbers,
+        ),
+      ),
       ...names.map((each) => `,${JSON.stringify(bindText(each))}`),
     ],
-    command.system ? ['terminal'] : ['pipes', command.user.uid],
-    ['member', id, bundle, command.stopSignal, sidecar ?? ''],
+    command.system || keys.tty
+      ? ['terminal', Number(command.system), command.user.uid]
+      : ['pipes', command.user.uid],
+    ...(terms.isIdle ? [] : orderSteps(machine, member)),
+    ['member', id, bundle, command.stopSignal, sidecar ?? '', keys.restart ?? '', keys.stopSeconds ?? ''],
   ]
 }
 
@@ -182,7 +255,7 @@ function mountSteps(
       ],
     ]
   if (text !== undefined) {
-    const content = mount.expand === true ? expanded(text, command.env) : text
+    const content = expanded(text, command.env, mount.expand)
     const name = textFileOf(sidecar, path)
     const mode = mount.executable === true ? 0o755 : 0o644
     return [['text', source, isReadOnly, name, hash('sha256', `${mode} ${content}`), content, mode, uid, gid]]

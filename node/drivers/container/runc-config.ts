@@ -8,6 +8,9 @@ import { MIB } from '../../vm/disk-slots.ts'
 import type { MachineConfig } from '../guests.ts'
 import type { Groups } from './groups.ts'
 import { seccompOf } from './seccomp.ts'
+import { limitsOf } from '../../vm/containers/container-limits.ts'
+import type { Member } from '../../vm/containers/container-members.ts'
+import { CAPABILITIES } from '../../vm/containers/container-rights.ts'
 
 /**
  * The supervisor's working folder, which is empty on the host. Each supervisor mounts a tmpfs there, because the
@@ -20,13 +23,15 @@ export const IDS = { first: 0x4000_0000, size: 2 ** 18, ranges: 2_048 }
 
 /** The limit of processes and threads for each CPU of a container. A host may have only 32,768 pids. */
 const TASKS_PER_CPU = 2_048
+/** A container without a limit of CPUs counts as having this many. */
+const CPUS_FOR_TASKS = 4
+/** Stands for a resource limit of -1, because JSON cannot hold the kernel's own value. */
+const UNLIMITED = { nofile: 2 ** 20, other: Number.MAX_SAFE_INTEGER }
 const CPU_PERIOD_US = 100_000
 /** The cgroup v2 weight into which runc converts CPU_SHARES of groups.ts. */
 const CPU_WEIGHT = 10
 
-/** The capabilities of a container. They apply only inside its user namespace. */
-const CAPABILITIES =
-  'CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT'
+/** The further capabilities of a system container. */
 const OF_SYSTEMS =
   'DAC_READ_SEARCH IPC_OWNER NET_ADMIN NET_BROADCAST SYS_ADMIN SYS_BOOT SYS_NICE SYS_PTRACE SYS_RESOURCE SYS_TTY_CONFIG'
 
@@ -68,18 +73,25 @@ export function runcConfig(
   groups: Groups,
   binds: readonly Bind[],
   refusesSetId: boolean,
+  keys: Member['keys'] = {},
+  deviceNumbers: readonly number[] = [],
 ): object {
-  const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
-    .split(' ')
+  const { addCapabilities = [], dropCapabilities: dropped = [], ulimits = {} } = keys
+  const usual = [...CAPABILITIES, ...(system ? OF_SYSTEMS.split(' ') : [])]
+  const kept = dropped.includes('ALL') ? [] : usual.filter((each) => !dropped.includes(each))
+  const bounding = [...new Set([...kept, ...addCapabilities])]
     .filter((each) => !(refusesSetId && MARKING.includes(each)))
     .map((each) => `CAP_${each}`)
   // The container's supervisor replaces -1 with the start of the free range of user and group ids that it has reserved.
   const ids = [{ containerID: 0, hostID: -1, size: IDS.size }]
-  const limit = spec.memoryMiB * MIB
+  const { cpus, memoryMiB } = limitsOf(spec)
+  const limit = memoryMiB && memoryMiB * MIB
+  const reservation = Math.min((spec.reserve?.memoryMiB ?? 0) * MIB, limit ?? Infinity)
+  const shmBytes = keys.shmMiB === undefined ? limit && limit / 2 : keys.shmMiB * MIB
   return {
     ociVersion: '1.0.2',
-    hostname: name,
-    root: { path: 'root' },
+    hostname: keys.hostname ?? name,
+    root: { path: 'root', ...(keys.readOnly && { readonly: true }) },
     process: {
       args: argv,
       env,
@@ -87,9 +99,16 @@ export function runcConfig(
       user: { uid: user.uid, gid: user.gid, additionalGids: user.groups },
       capabilities: { bounding, ...(user.uid === 0 && { effective: bounding, permitted: bounding }) },
       oomScoreAdj: OOM_SCORE,
+      ...(keys.noNewPrivileges && { noNewPrivileges: true }),
+      rlimits: Object.entries(ulimits).map(([kind, pair]) => {
+        const [soft, hard] = pair.map((each) =>
+          each >= 0 ? each : UNLIMITED[kind === 'nofile' ? kind : 'other'],
+        )
+        return { type: `RLIMIT_${kind.toUpperCase()}`, soft, hard }
+      }),
     },
     mounts: [
-      ...kernelMounts(limit),
+      ...kernelMounts(shmBytes),
       ...(system ? systemMounts(groups) : [mount('/sys/fs/cgroup', 'cgroup', `${PLAIN},ro`)]),
       ...binds.map(bindText),
     ],
@@ -104,14 +123,19 @@ export function runcConfig(
       cgroupsPath: groups.path,
       resources: {
         // All devices are denied here. runc itself allows null, zero, full, random, urandom, tty and the terminals.
-        devices: [{ allow: false, access: 'rwm' }],
-        memory: { limit, ...(groups.countsSwap && { swap: limit }) },
-        cpu: { quota: spec.cpus * CPU_PERIOD_US, period: CPU_PERIOD_US, shares: groups.cpuShares },
-        pids: { limit: spec.cpus * TASKS_PER_CPU },
+        devices: [{ allow: false, access: 'rwm' }, ...deviceNumbers.map(deviceRule)],
+        memory: { limit, ...(groups.countsSwap && { swap: limit }), ...(reservation > 0 && { reservation }) },
+        cpu: {
+          quota: cpus && Math.round(cpus * CPU_PERIOD_US),
+          period: CPU_PERIOD_US,
+          shares: groups.cpuShares,
+        },
+        pids: { limit: Math.ceil(cpus ?? CPUS_FOR_TASKS) * TASKS_PER_CPU },
       },
       sysctl: {
         'net.ipv4.ip_unprivileged_port_start': '0',
         'net.ipv4.ping_group_range': `0 ${IDS.size - 1}`,
+        ...keys.sysctls,
       },
       seccomp: seccompOf(system, refusesSetId),
       // A system container gets no masked paths, because it could unmount the masks. In any container those files are
@@ -125,19 +149,27 @@ export function runcConfig(
  * Returns the cgroup files and values, for v1 and v2, that limit the VM as a whole. With sidecars, each container has
  * its own cgroup below the VM's.
  */
-export function sharedLimits({ cpus, memoryMiB }: MachineConfig['spec']): (number | string)[] {
-  const bytes = memoryMiB * MIB
-  const quota = cpus * CPU_PERIOD_US
+export function sharedLimits(spec: MachineConfig['spec']): (number | string)[] {
+  const { cpus, memoryMiB } = limitsOf(spec)
+  const bytes = (memoryMiB ?? 0) * MIB
+  const quota = Math.round((cpus ?? 0) * CPU_PERIOD_US)
   return Object.entries({
-    'memory.max': bytes,
-    'memory.swap.max': 0,
-    'cpu.max': `${quota} ${CPU_PERIOD_US}`,
+    ...(bytes > 0 && { 'memory.max': bytes, 'memory.swap.max': 0 }),
+    ...(quota > 0 && { 'cpu.max': `${quota} ${CPU_PERIOD_US}`, 'cpu.cfs_quota_us': quota }),
     'cpu.weight': CPU_WEIGHT,
-    'memory.limit_in_bytes': bytes,
-    'memory.memsw.limit_in_bytes': bytes,
-    'cpu.cfs_quota_us': quota,
+    ...(bytes > 0 && { 'memory.limit_in_bytes': bytes, 'memory.memsw.limit_in_bytes': bytes }),
+    ...(spec.reserve && { 'memory.low': spec.reserve.memoryMiB * MIB }),
   }).flat()
 }
+
+/** Allows the character device with this `rdev`, in which Linux splits the minor number around the major one. */
+const deviceRule = (number: number): object => ({
+  allow: true,
+  type: 'c',
+  major: (number >>> 8) & 0xfff,
+  minor: (number & 0xff) | ((number >>> 12) & 0xf_ff00),
+  access: 'rw',
+})
 
 const PLAIN = 'nosuid,noexec,nodev'
 
@@ -152,12 +184,12 @@ const mount = (destination: string, type: string, options: string, source = type
  * Returns the mounts of /proc, /sys and /dev. /dev/shm is large, because PostgreSQL's parallel queries need that. Its
  * content counts as the container's memory.
  */
-const kernelMounts = (memoryBytes: number): object[] => [
+const kernelMounts = (shmBytes: number | undefined): object[] => [
   mount('/proc', 'proc', PLAIN),
   mount('/sys', 'sysfs', `${PLAIN},ro`),
   mount('/dev', 'tmpfs', 'nosuid,mode=755,size=64m'),
   mount('/dev/pts', 'devpts', 'nosuid,noexec,newinstance,ptmxmode=0666,mode=0620,gid=5,max=256'),
-  mount('/dev/shm', 'tmpfs', `${PLAIN},mode=1777,size=${memoryBytes / 2}`),
+  mount('/dev/shm', 'tmpfs', `${PLAIN},mode=1777,size=${shmBytes ?? '50%'}`),
   mount('/dev/mqueue', 'mqueue', PLAIN),
 ]
 

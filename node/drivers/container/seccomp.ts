@@ -51,7 +51,7 @@ const CLONE_NEWUSER = 0x1000_0000
  * The calls that set a file's mode, with the positions of their arguments for the mode and for the flags of `open`.
  * `mkdir` ignores the two bits.
  */
-const SETTING_MODES: readonly { names: string; mode: number; flags?: number }[] = [
+export const SETTING_MODES: readonly { names: string; mode: number; flags?: number }[] = [
   { names: 'chmod fchmod creat mknod', mode: 1 },
   { names: 'fchmodat fchmodat2 mknodat', mode: 2 },
   { names: 'open', mode: 2, flags: 1 },

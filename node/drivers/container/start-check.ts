@@ -2,18 +2,27 @@
  * Checks that the host has what a container needs, apart from its disks. Each start runs this check first, as for QEMU
  * (../qemu/start-check.ts).
  */
-import { foldersOf } from '../../vm/containers/container-folders.ts'
+import { existsSync } from 'node:fs'
+import type { NamedDevices } from '../../base/config/device-address.ts'
+import { membersOf } from '../../vm/containers/container-members.ts'
 import { slotted } from '../../vm/disk-slots.ts'
 import type { VmSpec } from '../../vm/spec/spec.ts'
 import { qemuFailure } from '../common/failures.ts'
 import { checkBridges } from '../network/bridges.ts'
-import { whyNoContainers } from './needs.ts'
+import { checkFolders } from '../common/host-offers.ts'
+import type { Links } from '../common/links.ts'
+import { TINI, whyNoContainers } from './needs.ts'
+import { findDevices } from './shared-devices.ts'
 
-/**
- * Throws if this host cannot start the container.
- * @param folders The folders that the host's configuration offers to containers.
- */
-export async function checkStart(spec: VmSpec, folders: Readonly<Record<string, string>>): Promise<void> {
+/** What the host's configuration offers to containers. */
+export type Offered = {
+  readonly folders: Readonly<Record<string, string>>
+  readonly devices?: NamedDevices | undefined
+  readonly links?: Links | undefined
+}
+
+/** Throws if this host cannot start the container. */
+export async function checkStart(spec: VmSpec, { devices = {}, folders, links }: Offered): Promise<void> {
   const { name } = spec
   const lack = whyNoContainers(spec.nics)
   if (lack !== undefined) throw qemuFailure(name, lack)
@@ -24,9 +33,11 @@ export async function checkStart(spec: VmSpec, folders: Readonly<Record<string, 
       `its host does not mount disk ${foreign.slot}, which a VM has held or which was imported; \`godwit vm set ${name} --isolation vm\` runs it`,
     )
   await checkBridges(spec)
-  const missing = foldersOf(spec).find((each) => !Object.hasOwn(folders, each))
-  if (missing !== undefined)
-    throw qemuFailure(name, `its host has no folder ${missing}: add it to \`folders\` in its configuration`, {
+  links?.check(spec)
+  checkFolders(spec, folders)
+  findDevices(spec, devices)
+  if (membersOf(spec).some(({ keys }) => keys.init) && !existsSync(TINI))
+    throw qemuFailure(name, '`init` needs a program on its host: apt-get install tini', {
       code: 'host-lacks',
     })
 }

@@ -21,7 +21,7 @@ import { writeSpec } from '../../vm/spec/stored-spec.ts'
 import { withoutUserData } from '../../vm/user-data/withheld-user-data.ts'
 import { makeGroup, removeGroup } from '../common/control-group.ts'
 import { honoursSetuid } from '../common/file-system.ts'
-import { foldersOf, readHostFolder } from '../../vm/containers/container-folders.ts'
+import { foldersOf, readHostFolder } from '../../vm/host-offers.ts'
 import { qemuFailure, staleEpoch, wrongState } from '../common/failures.ts'
 import { messages, startFailure, startKeeper } from '../common/keeper.ts'
 import {
@@ -48,8 +48,17 @@ import { groupsNamed, isUnified, killGroups, removeGroups } from './groups.ts'
 import { type Planned, planOf, writePlan } from './plan.ts'
 import { IDS } from './runc-config.ts'
 import { checkRoom } from './room.ts'
-import { checkStart } from './start-check.ts'
-import { membersOf } from '../../vm/containers/container-members.ts'
+import { checkStart, type Offered } from './start-check.ts'
+import { findDevices } from './shared-devices.ts'
+import type { SharedMemory } from './shared-memory.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { sharesMemory } from '../../vm/containers/container-limits.ts'
+import { isOnLink } from '../../vm/nic-rules.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
+import { ownAddresses } from '../common/guest-server.ts'
+import { nodeOf } from '../common/host-offers.ts'
+import { defaultInterface, subnetsOf } from '../network/linux/lan.ts'
+import { type Member, membersOf } from '../../vm/containers/container-members.ts'
 import { portOf } from '../network/linux/bridge-ports.ts'
 import { emptyingOf } from '../qemu/disks/folder/emptying.ts'
 import { forwardsOf, hasNat } from '../../vm/forwards.ts'
@@ -82,9 +91,12 @@ const END_MS = 30_000
 const UNSHARE = ['--mount', '--propagation=slave', '--pid', '--kill-child']
 const SUPERVISOR = join(import.meta.dirname, 'supervisor.pl')
 
-export type Host = {
+export type Host = Offered & {
   readonly settingsOf: (machine: QemuMachine, slot: number) => Promise<ContainerSettings>
-  readonly folders: Readonly<Record<string, string>>
+  /** The common group of the containers that reserve less than their limit. */
+  readonly shared?: SharedMemory
+  /** Is called with 1 before a start can run a process of the container, and with -1 once it has proved not to have. */
+  readonly countRun?: (vm: VmId, change: 1 | -1) => void
   readonly taps?: Taps
   readonly loopback?: LoopbackGuard | undefined
   readonly work: WorkInProgress
@@ -95,13 +107,14 @@ export type Host = {
  * @param isIdle Only mount the container's disks, until it is killed.
  */
 export async function startContainer(
-  machine: QemuMachine,
+  config: QemuMachine,
   folder: MachineFolder,
   host: Host,
   isIdle = false,
 ): Promise<{ record: MachineRecord; processes: Processes }> {
+  const machine = isIdle ? { ...config, spec: withoutLinks(config.spec) } : config
   const { epoch, name, spec, vm } = machine
-  await checkStart(isIdle ? { ...spec, nics: [] } : spec, host.folders)
+  await checkStart(spec, host)
   await claimFolder(machine, folder)
   const members: Planned[] = []
   for (const member of membersOf(spec)) {
@@ -119,11 +132,15 @@ export async function startContainer(
     members.push({ ...member, command, emptying: emptyingOf(machine, member.slot) })
   }
   const nat = await natOf(machine, folder, host)
-  const cards = isIdle ? [] : await cardsOf(machine, host.taps, nat)
+  const cards = await cardsOf(machine, host, nat)
+  await host.links?.filter(vm, spec, false)
+  const devices = findDevices(spec, host.devices ?? {})
   const disks = await Promise.all(machine.disks.map((disk) => withAccess(disk, 'qemu-storage-daemon')))
   const token = randomUUID()
   const groupName = `godwit-${vm}-${token.slice(0, 8)}`
-  const groups = groupsNamed(groupName)
+  const shared = sharesMemory(spec) && !isIdle ? host.shared : undefined
+  await shared?.limit(true)
+  const groups = groupsNamed(shared ? `${shared.name}/${groupName}` : groupName)
   // With cgroup v1 the keeper stays in the peer's cgroups, because runc must create the container's cgroups below
   // those.
   const own = isUnified() ? await makeGroup(`${groupName}-keeper`) : { folder: '' }
@@ -141,6 +158,7 @@ export async function startContainer(
     served: servedAmong(disks),
     spec: writeSpec(withoutUserData(spec)),
     ...(isIdle && { isIdle }),
+    ...(devices.length > 0 && { sharedDevices: devices }),
   }
   try {
     await writeRecord(folder, record, token)
@@ -149,18 +167,32 @@ export async function startContainer(
     const setuidFolders = await setuidFoldersOf(machine, host)
     const plan = planOf(
       { ...machine, disks },
-      { folder, members, cards, groups, folders: host.folders, setuidFolders, isIdle, arch: process.arch },
+      {
+        folder,
+        members,
+        cards,
+        groups,
+        folders: host.folders,
+        setuidFolders,
+        isIdle,
+        devices,
+        ...hostFacts(),
+      },
     )
     await writeFile(folder.file('plan'), writePlan(plan), { mode: 0o600 })
     const args = [...UNSHARE, 'perl', SUPERVISOR, folder.file('plan')]
+    if (!isIdle) host.countRun?.(vm, 1)
     const { processes } = await startKeeper({ folder, name, token, cgroup, program: 'unshare', args })
     const runs = (): boolean => existsSync(join(homeOf(processes), 'started'))
     const isOver = await host.work.track(vm, 'checking', (onProgress) =>
       whileChecking(processes.guest.pid, onProgress, async () => runs() || !(await isAlive(processes.guest))),
     )
     const hasRun = runs() || (await messages(folder)).includes('started')
-    if (hasRun && (isIdle || !(await failsAtOnce(folder)))) return { record, processes }
+    // The failure of a command with `restart: no` is reported as its end, because a failed start is tried again.
+    const hasTrial = !isIdle && spec.container?.restart !== 'no'
+    if (hasRun && !(hasTrial && (await failsAtOnce(folder)))) return { record, processes }
     await signalProcess(processes.guest, 'SIGKILL')
+    if (!isIdle && (await messages(folder)).includes('not run')) host.countRun?.(vm, -1)
     // The supervisor prints the text that its plan has for the step that failed.
     const planned = forwardsOf(machine.spec.nics).map((forward) => portInUse(name, forward))
     throw await startFailure(
@@ -179,6 +211,22 @@ export async function startContainer(
     throw error
   }
 }
+
+/** Returns the spec of a container that is only mounted. It needs no NIC and no device. */
+function withoutLinks({ container, sidecars, ...spec }: VmSpec): VmSpec {
+  const bare = ({ devices: _devices, ...keys }: Member['keys']): Member['keys'] => keys
+  const others =
+    sidecars && Object.fromEntries(Object.entries(sidecars).map(([name, keys]) => [name, bare(keys)]))
+  return { ...spec, nics: [], container: bare(container ?? {}), sidecars: others }
+}
+
+const hostFacts = () => ({
+  arch: process.arch,
+  zoneFile: nodeOf('/etc/localtime'),
+  hostAddress: (
+    subnetsOf(defaultInterface() ?? '')[0] ?? ownAddresses().find((each) => /^(?!127\.)\d+\./.test(each))
+  )?.split('/')[0],
+})
 
 /**
  * Polls `isOver`, and reports the progress of file system checks meanwhile.
@@ -239,10 +287,10 @@ async function natOf(
   return { group: guestIdOf(await realpath(folder.path)), hasOpenGateway }
 }
 
-function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined, nat?: Nat): Promise<Card[]> {
+function cardsOf({ name, spec, vm }: QemuMachine, { links, taps }: Host, nat?: Nat): Promise<Card[]> {
   const cards = spec.nics.map(async (written, index): Promise<Card> => {
     const nic = { ...written, index, mac: written.mac ?? macOf(vm, index) }
-    const { bridge, network } = nic
+    const { network } = nic
     if (network !== undefined) {
       const refuse = (why: string): Promise<never> =>
         Promise.reject(qemuFailure(name, `network ${network}: ${why}`))
@@ -250,9 +298,14 @@ function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined, nat?: 
         throw qemuFailure(name, `network ${network}: this host has no routers`, { code: 'host-lacks' })
       return networkCard(nic, await taps.vethOf(vm, network).catch((error: Error) => refuse(error.message)))
     }
-    if (bridge === undefined) return { ...userCard(nic), nat }
-    // The bridge port gets a random name, because Linux removes the port of an earlier start only after a delay.
-    const port = { ...portOf(nic), name: `gwc${randomUUID().slice(-10)}` }
+    if (!isOnLink(nic)) return { ...userCard(nic), nat }
+    const link = (await links?.linkOf(nic)) ?? { bridge: nic.bridge ?? '' }
+    if ('parent' in link) return { ...nic, ...link, mtu: portOf({ bridge: link.parent }).mtu }
+    const { bridge } = link
+    const port = {
+      ...portOf({ ...nic, bridge }),
+      name: links?.portName(vm, index) ?? `gwc${randomUUID().slice(-10)}`,
+    }
     if (port.mtu === 0)
       throw qemuFailure(name, `its host has no bridge ${bridge}`, { code: 'no-bridge', bridge })
     return { ...nic, mtu: port.mtu, port }

@@ -4,7 +4,7 @@
 #
 #   perl supervisor.pl PLAN      PLAN has a step on each line: its name and its arguments, with %XX for other bytes than letters
 #
-# It prints `started` once the command runs. Exit status 0: shut down. 137: killed on order. 3: failed; its last line says why.
+# It prints `started` once the command runs, and `not run` if it fails before any process of a member has. Exit status 0: shut down. 137: killed on order. 3: failed; its last line says why.
 use strict;
 
 our (%STEP, %SYS, $FIRST_ID);
@@ -22,7 +22,9 @@ my @RUNC = qw(runc --root runc --log runc.log);
 # With sidecars a member that fails starts again alone, after a pause that doubles. All end when one has failed so often without having
 # run for a while.
 my ($FAILURES_MAX, $WELL_SECONDS) = (6, 60);
-my (%helpers, @kept, @groups, @limits, @at_boot, $log_path, $log, $listener, $client, @members, %next, $is_system);
+# A member waits this long for the others that it needs. A check of their health gets the second time.
+my ($ORDER_SECONDS, $CHECK_SECONDS) = (300, 30);
+my ($has_run, %helpers, @kept, @groups, @limits, @at_boot, $log_path, $log, $listener, $client, @members, %next, $is_system);
 
 sub text { open my $in, '<', $_[0] or return ''; local $/; <$in> }
 sub put { my $out; open($out, '>', $_[0]) && print($out $_[1]) && close($out) or die "$_[0]: $!\n" }
@@ -113,6 +115,15 @@ $STEP{namespaces} = sub {
 };
 
 $STEP{etc} = sub { put("etc/$_[0]", $_[1]); chmod 0644, "etc/$_[0]"; chown $FIRST_ID, $FIRST_ID, "etc/$_[0]" };
+# A device file of the container's own. The supervisor's folder itself allows none.
+$STEP{device} = sub {
+  my ($path, $number) = @_;
+  sys('mount', 'godwit', 'nodes', 'tmpfs', 2, 'mode=711,size=64k') if mkdir 'nodes';
+  sys('mknodat', -100, $path, 020000, $number + 0);
+  chmod 0666, $path;
+};
+$STEP{after} = sub { push @{ $next{after} }, [@_] };
+$STEP{check} = sub { $next{check} = [@_] };
 $STEP{script} = sub { put(@_); chmod 0755, $_[0] };
 $STEP{limits} = sub { @limits = @_ };
 
@@ -159,19 +170,20 @@ $STEP{pipes} = sub {
 
 # `console` becomes /dev/console of a system.
 $STEP{terminal} = sub {
+  ($is_system, my $user) = @_;
   my ($TIOCSPTLCK, $TIOCGPTN, $number) = (0x40045431, 0x80045430, pack 'i', 0);
   sysopen my $output, '/dev/ptmx', $O_RDWR | $O_NOCTTY or die "/dev/ptmx: $!\n";
   ioctl $output, $_, $number or die "/dev/ptmx: $!\n" for $TIOCSPTLCK, $TIOCGPTN;
   my $path = '/dev/pts/' . unpack 'i', $number;
   sysopen my $terminal, $path, $O_RDWR | $O_NOCTTY or die "$path: $!\n";
-  chown $FIRST_ID, $FIRST_ID, $terminal;
-  put('console', ''), bind_at($path, 'console');
-  ($is_system, @next{qw(input output stdin stdout)}) = (1, $output, $output, $terminal, $terminal);
+  chown $FIRST_ID + $user, $FIRST_ID, $terminal;
+  put('console', ''), bind_at($path, 'console') if $is_system;
+  @next{qw(has_terminal input output stdin stdout)} = (1, $output, $output, $terminal, $terminal);
 };
 
 # Follows `pipes` or `terminal`. $name is empty for the first.
 $STEP{member} = sub {
-  @next{qw(id bundle signal name)} = @_;
+  @next{qw(id bundle signal name restart stop_seconds)} = @_;
   fcntl $_, $F_SETFL, $O_NONBLOCK for @next{qw(input output)};
   push @members, {%next};
   %next = ();
@@ -203,14 +215,45 @@ sub boot {
     }
     runc($member, 'start');
   }
+  $has_run = $member->{started} = 1;
   @$member{qw(pid since)} = (text($file) + 0 || die("runc has named no process\n"), uptime());
   while (my ($name, $value) = splice @limits, 0, 2) { put($_, $value) for grep -e, map "$_/$name", @groups }
 }
 
 sub boot_all {
-  boot($_, @_) for @members;
-  put('started', $members[0]{pid});
+  delete @$_{qw(started done healthy)} for @members;
+  $_->{after} ? ($_->{waits_until} = uptime() + $ORDER_SECONDS) : boot($_, @_) for @members;
+  put('started', (grep $_, map $_->{pid}, @members)[0]);
   syswrite STDOUT, "started\n";
+}
+
+# Whether a member has reached the state `started`, `healthy` or `done`. Its check runs in the background, once a second.
+sub has_reached {
+  my ($member, $state) = @_;
+  return $member->{started} if $state eq 'healthy' && !$member->{check};
+  return $member->{$state} if $state ne 'healthy' || $member->{healthy} || !$member->{pid};
+  if ($member->{checker}) {
+    kill 'KILL', $member->{checker} if uptime() > $member->{checked_at} + $CHECK_SECONDS;
+  } elsif (uptime() > $member->{checked_at} + 1) {
+    my $prepare = sub { output_to('/dev/null') };
+    @$member{qw(checker checked_at)} = (spawn($prepare, qw(runc --root runc exec), $member->{id}, @{ $member->{check} }), uptime());
+  }
+  0;
+}
+
+# Ends the wait of a member whose turn has come. Returns why its turn will not come, if that is so.
+sub end_wait {
+  my ($member) = @_;
+  for (@{ $member->{after} }) {
+    my ($id, $state) = @$_;
+    my ($other) = grep $_->{id} eq $id, @members;
+    next if has_reached($other, $state);
+    my $is_lost = $other->{started} && !$other->{pid} && !$other->{again_at};
+    return $is_lost || uptime() > $member->{waits_until} ? who($member) . ' has not started: ' . who($other) . " is not $state" : undef;
+  }
+  delete $member->{waits_until};
+  $member->{again_at} = 0.01;
+  undef;
 }
 
 # Neither a full disk nor a slow reader holds the container up: they lose output. The lines of a sidecar begin with its name.
@@ -226,7 +269,7 @@ sub show {
     rename($log_path, "$log_path.1") && open($next, '>>', $log_path) ? ($log = $next) : truncate $log, 0;
   }
   syswrite $log, $bytes;
-  syswrite $client, $is_system ? $bytes : $bytes =~ s/\n/\r\n/gr if $client;
+  syswrite $client, $member->{has_terminal} ? $bytes : $bytes =~ s/\n/\r\n/gr if $client;
   1;
 }
 
@@ -235,7 +278,7 @@ sub relay_output { my $bytes; sysread($_[0]{output}, $bytes, 65536) && show($_[0
 # A pipe has no line discipline, so its echo is made here.
 sub read_keys {
   sysread $client, my $keys, 4096 or return undef $client;
-  return $keys if $is_system;
+  return $keys if $members[0]{has_terminal};
   $keys =~ s/\r\n?/\n/g;
   syswrite $client, $keys =~ s/\n/\r\n/gr;
   $keys;
@@ -248,19 +291,28 @@ sub hears {
     or grep { hex($_) >> ($signal - 1) & 1 } text("/proc/$pid/status") =~ /^Sig(?:Blk|Cgt):\s*(\w+)/mg;
 }
 
-sub oom_kills { join('', map text($_), map { ("$_/memory.events", "$_/memory.oom_control") } @groups) =~ /^oom_kill (\d+)/m && $1 }
+# Version 1 counts only in the member's own group, which is below the VM's if it has sidecars.
+sub oom_kills { grep text($_) =~ /^oom_kill [1-9]/m, map { ("$_/memory.events", "$_/memory.oom_control") } map { ($_, "$_/$_[0]{id}") } @groups }
 sub bits_of { my $bits = ''; vec($bits, fileno $_, 1) = 1 for grep $_, @_; $bits }
 
 # What follows when a member has ended unasked: undefined if the others go on, else `stop`, `reset`, or why all have failed.
 sub after_end {
   my ($member, $status, $why) = @_;
   # Linux reports reboot(2) in a namespace as SIGHUP, and a halt as SIGINT.
-  return $member == $members[0] ? 'stop' : undef if $status == 0 || $is_system && $status == 2;
+  $member->{done} = $status == 0 || $is_system && $status == 2;
+  return $member == $members[0] ? 'stop' : undef if $member->{done} && $member->{restart} ne 'always';
   # A system that reboots at once must not keep its host busy.
   nap(1), return 'reset' if $is_system && $status == 1;
   $member->{failures} = 0 if uptime() > $member->{since} + $WELL_SECONDS;
-  return $why if @members == 1 || ++$member->{failures} > $FAILURES_MAX;
+  if ($member->{restart} eq 'no') {
+    return $why if $member == $members[0];
+    show($member, "godwit: $why\n");
+    return undef;
+  }
+  $member->{failures}++ if $member->{failures} <= $FAILURES_MAX;
+  return $why if !$member->{done} && (@members == 1 || $member->{failures} > $FAILURES_MAX);
   $member->{again_at} = uptime() + 2**($member->{failures} - 1);
+  put('restarts', text('restarts') + 1) if !$member->{done};
   show($member, "godwit: $why, and starts again\n");
   undef;
 }
@@ -268,12 +320,13 @@ sub after_end {
 # Until all members have ended. Returns the last order, `stop`, `kill` or `reset`, or why they have failed.
 sub watch {
   my ($orders, $out_of_memory) = @_;
-  my ($first, $order, $ordered_at, $failure, $keys) = $members[0];
+  my ($first, $order, $ordered_at, $stopped_at, $failure, $keys) = $members[0];
   my $obey = sub {
     my ($word) = @_;
     return if !defined $word || $order eq 'kill' || $order eq $word && uptime() < $ordered_at + $REPEAT_SECONDS;
     ($failure, $word) = ($word, 'stop') if $word =~ / /;
     ($order, $ordered_at) = ($word, uptime());
+    $stopped_at //= $ordered_at;
     for my $member (grep $_->{pid}, @members) { $order eq 'stop' ? ($member->{is_asked} = 0) : kill 'KILL', $member->{pid} }
   };
   delete @$_{qw(is_asked again_at)} for @members;
@@ -287,10 +340,12 @@ sub watch {
     sysread $orders, my $words, 4096;
     $obey->($_) for split ' ', $words;
     for my $member (@members) {
+      $member->{healthy} = $ended{ delete $member->{checker} } == 0 if defined $ended{ $member->{checker} };
+      $obey->(scalar end_wait($member)) if $member->{waits_until} && !$order;
       if (defined(my $status = $ended{ $member->{pid} })) {
         delete $member->{pid};
         unlink "$member->{bundle}/init";
-        my $why = who($member) . ' ' . ending($status) . (oom_kills() ? ": $out_of_memory" : '');
+        my $why = who($member) . ' ' . ending($status) . (oom_kills($member) ? ": $out_of_memory" : '');
         $obey->(scalar after_end($member, $status, $why)) if !$order;
       } elsif (!$order && $member->{again_at} && uptime() > $member->{again_at}) {
         delete $member->{again_at};
@@ -302,6 +357,7 @@ sub watch {
     for my $member (grep { $_->{pid} && $order eq 'stop' } @members) {
       # Nobody is left to kill the others of a member that has failed.
       kill 'KILL', $member->{pid} if $failure && uptime() > $ordered_at + $REPEAT_SECONDS;
+      kill 'KILL', $member->{pid} if $member->{stop_seconds} ne '' && uptime() > $stopped_at + $member->{stop_seconds};
       next if $member->{is_asked};
       # One that has just started gets its handler soon.
       $member->{is_asked} = hears(@$member{qw(pid signal)});
@@ -311,7 +367,7 @@ sub watch {
     my $readable = bits_of(map($_->{output}, @members), $orders, $listener, !length $keys && $client);
     my $writable = bits_of(length $keys && $first->{input});
     # SIGCHLD ends this wait, unless it came just before.
-    select($readable, $writable, undef, $order || grep($_->{again_at}, @members) ? 0.1 : 2) > 0 or next;
+    select($readable, $writable, undef, $order || grep($_->{again_at} || $_->{waits_until}, @members) ? 0.1 : 2) > 0 or next;
     relay_output($_) for grep vec($readable, fileno $_->{output}, 1), @members;
     $keys = read_keys() if $client && vec $readable, fileno $client, 1;
     substr $keys, 0, syswrite($first->{input}, $keys), '' if length $keys;
@@ -370,5 +426,6 @@ my $is_done = eval {
 };
 my $why = $@;
 eval { clean_up() };
+print STDERR "not run\n" if !$is_done && !$has_run;
 print STDERR $why;
 exit($is_done ? $status : 3);

@@ -4,6 +4,7 @@ import { type Forward, forwardsOf } from '../../vm/forwards.ts'
 import type { VmSpec } from '../../vm/spec/spec.ts'
 import type { GuestAddress, GuestPort } from '../guest-port.ts'
 import { macOf } from '../../vm/mac.ts'
+import { isOnLink } from '../../vm/nic-rules.ts'
 
 export type GuestAddresses = {
   /** The addresses of the guest's bridged NICs, as other machines on that network see them. */
@@ -31,7 +32,7 @@ export function guestAddresses(
 ): void {
   const forwards = forwardsOf(spec.nics).map((each) => ({ ...each, address: each.address || hostAddress }))
   const macs = spec.nics.flatMap((nic, index) =>
-    nic.kind === 'bridge' ? [(nic.mac ?? macOf(id, index)).toLowerCase()] : [],
+    isOnLink(nic) ? [(nic.mac ?? macOf(id, index)).toLowerCase()] : [],
   )
   const end = (found: readonly GuestAddress[]): void => {
     const addresses = found.filter(({ address }) => !isLinkLocal(address)).toSorted(ipv4First)

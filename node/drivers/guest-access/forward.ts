@@ -8,6 +8,7 @@ import { firstFound } from '../../base/tasks.ts'
 import type { GuestPath, GuestPort, GuestSocket } from '../guest-port.ts'
 import { type Guest, guestAddresses } from './addresses.ts'
 import { type Splice, splice } from './splice.ts'
+import { isOnLink } from '../../vm/nic-rules.ts'
 
 /** The most addresses of bridged NICs that are tried, because each attempt may take seconds. */
 const ADDRESSES_MAX = 3
@@ -57,7 +58,7 @@ export function joinSocket(
 function dial(guests: GuestPort, guest: Guest, port: number, done: Done<GuestSocket>): void {
   guestAddresses(guests, guest, '', ({ addresses }) => {
     const { nics } = guest.spec
-    const fixed = nics.flatMap(({ kind, address }) => (kind === 'bridge' && address?.split('/')[0]) || [])
+    const fixed = nics.flatMap((nic) => (isOnLink(nic) && nic.address?.split('/')[0]) || [])
     const bridged = [...new Set([...addresses.map(({ address }) => address), ...fixed])].slice(
       0,
       ADDRESSES_MAX,
@@ -65,8 +66,8 @@ function dial(guests: GuestPort, guest: Guest, port: number, done: Done<GuestSoc
     const paths = nics.flatMap(({ kind, network = '' }, card): GuestPath[] => {
       if (kind === 'user') return [{ kind, card }]
       if (kind === 'network') return [{ kind, network }]
-      const isFirst = nics.findIndex((each) => each.kind === kind) === card
-      return isFirst ? bridged.map((address) => ({ kind, address })) : []
+      const isFirst = nics.findIndex(isOnLink) === card
+      return isFirst ? bridged.map((address) => ({ kind: 'bridge', address })) : []
     })
     let first: Failure | undefined
     const attempt = (path: GuestPath, next: (socket: GuestSocket | undefined) => void): void =>

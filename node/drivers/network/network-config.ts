@@ -10,7 +10,11 @@ import type { VmSpec } from '../../vm/spec/spec.ts'
 import { macOf } from '../../vm/mac.ts'
 import { userDataFor } from '../../vm/user-data/user-data-format.ts'
 
-type Card = VmSpec['nics'][number] & { readonly name: string; readonly mac: string }
+type Card = VmSpec['nics'][number] & {
+  readonly name: string
+  readonly mac: string
+  readonly isOfClone: boolean
+}
 
 /** The route metric of the first NIC, as netplan sets it, and the increment for each further NIC. */
 const METRIC = 100
@@ -22,11 +26,18 @@ const METRIC = 100
 export function networkConfig(vm: VmId, spec: VmSpec): string | undefined {
   const { cloudInit, machine = 1, nics } = spec
   if (cloudInit?.networkConfig !== undefined) return cloudInit.networkConfig
-  const cards = nics.map((nic, index) => ({ ...nic, name: `eth${index}`, mac: nic.mac ?? macOf(vm, index) }))
+  const isOfClone = cloudInit?.isClone === true && nics.length > 0 && isForCloudInit(spec)
+  const cards = nics.map((nic, index) => ({
+    ...nic,
+    isOfClone,
+    name: `eth${index}`,
+    mac: nic.mac ?? macOf(vm, index),
+  }))
   const isFixed = cards.some(({ address, address6 }) => (address ?? address6) !== undefined)
   // A VM without cloud-init data gets no configuration, because the seed would add a disk to it. The seeds of machine
   // layout 1 must never change.
-  if (!isFixed && (cards.length < 2 || cloudInit === undefined || machine === 1)) return undefined
+  if (!isFixed && !isOfClone && (cards.length < 2 || cloudInit === undefined || machine === 1))
+    return undefined
   if (machine >= 5 && isForCloudInit(spec)) return textOf(unnamed(cards))
   return textOf(isFixed ? fixed(cards) : dynamic(cards))
 }
@@ -46,7 +57,7 @@ const unnamed = (cards: readonly Card[]): object => ({
   ethernets: Object.fromEntries(
     cards.map((card, index) => [
       card.name,
-      { match: { macaddress: card.mac }, ...mtuOf(card.kind), ...(addressesOf(card) ?? dhcpOf(index)) },
+      { match: { macaddress: card.mac }, ...mtuOf(card.kind), ...(addressesOf(card) ?? dhcpOf(card, index)) },
     ]),
   ),
 })
@@ -126,20 +137,17 @@ function subnetsOf({ address, address6, gateway, gateway6, nameServers }: Card):
 const dynamic = (cards: readonly Card[]): object => ({
   version: 2,
   ethernets: Object.fromEntries(
-    cards.map(({ kind, mac, name }, index) => [
-      name,
-      {
-        match: { macaddress: mac },
-        'set-name': name,
-        ...mtuOf(kind),
-        ...dhcpOf(index),
-      },
+    cards.map((card, index) => [
+      card.name,
+      { match: { macaddress: card.mac }, 'set-name': card.name, ...mtuOf(card.kind), ...dhcpOf(card, index) },
     ]),
   ),
 })
 
-const dhcpOf = (index: number): object => ({
+/** A clone asks for an address before it has a machine id of its own, from which systemd would make its client id. */
+const dhcpOf = ({ isOfClone }: Card, index: number): object => ({
   dhcp4: true,
+  ...(isOfClone && { 'dhcp-identifier': 'mac' }),
   'dhcp4-overrides': { 'route-metric': METRIC * (index + 1) },
   ...(index > 0 && { optional: true }),
 })

@@ -2,6 +2,7 @@
  * Detects the firmware, CPU features and bridges that this host can offer to QEMU guests. Placement depends on them, so
  * each load sample of the host reads them again.
  */
+import { existsSync } from 'node:fs'
 import { machine } from 'node:os'
 import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
@@ -21,12 +22,19 @@ function levelsOfHost(): string[] {
   return levelsWith((feature) => flags.includes(feature.replace(/[.-]/, '_')))
 }
 
+/** Returns the path of virtiofsd. QEMU brings it up to version 7.2, and it is a package of its own since. */
+export const findVirtiofsd = (): string | undefined =>
+  process.getuid?.() === 0
+    ? ['/usr/libexec/virtiofsd', '/usr/lib/qemu/virtiofsd'].find((path) => existsSync(path))
+    : undefined
+
 /** Returns the virtual hardware that this host can provide, under the names that node/placement/needs.ts uses. */
 const hardwareOfHost = (): string[] => [
   ...installedArchs(),
   ...(installedFirmware({ arch: 'arm64' }) ? ['arm64-uefi'] : []),
   ...(installedFirmware({ secureBoot: true }) ? ['secure-boot'] : []),
   ...(missingTools(TPM_TOOLS).length === 0 ? ['tpm'] : []),
+  ...(findVirtiofsd() ? ['virtiofs'] : []),
 ]
 
 /**

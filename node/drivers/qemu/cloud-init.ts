@@ -5,9 +5,10 @@
  */
 import assert from 'node:assert/strict'
 import type { VmId } from '../../../protocols/ids.ts'
-import { metaDataOf } from '../../vm/user-data/meta-data.ts'
+import { forRun, metaDataOf } from '../../vm/user-data/meta-data.ts'
 import type { VmSpec } from '../../vm/spec/spec.ts'
 import { networkConfig } from '../network/network-config.ts'
+import { vendorDataOf } from './vendor-data.ts'
 
 const SECTOR = 2048
 /** Some readers reject discs shorter than 24 sectors, so the length is a multiple of this. */
@@ -19,12 +20,6 @@ type File = { readonly name: string; readonly content: Uint8Array }
 
 /** The empty user data for a VM whose spec has an address but no user data. */
 const NO_USER_DATA = '#cloud-config\n{}\n'
-/**
- * Vendor data that makes cloud-init set up the network at every boot. By default it does so only at the first boot, and
- * a NIC that `vm set` adds stays down. Guests with version 1 or 2 of the machine's hardware layout do not get this
- * data, because their operators were told to change addresses inside the guest. User data can override it.
- */
-const NETWORK_AT_EACH_BOOT = '#cloud-config\nupdates: { network: { when: [boot-new-instance, boot] } }\n'
 
 /**
  * Returns a VM's seed image, or undefined if the spec needs nothing from cloud-init. The seeds of machine layout 1
@@ -34,11 +29,12 @@ export function cloudInitSeed(vm: VmId, spec: VmSpec): Uint8Array | undefined {
   const { cloudInit, machine = 1 } = spec
   const network = networkConfig(vm, spec)
   if (cloudInit === undefined && network === undefined) return undefined
+  const vendorData = vendorDataOf(spec)
   const files = {
-    'meta-data': metaDataOf(vm, spec),
+    'meta-data': forRun(metaDataOf(vm, spec), cloudInit?.run),
     ...(network !== undefined && { 'network-config': network }),
     'user-data': cloudInit?.userData ?? NO_USER_DATA,
-    ...(machine >= 3 && { 'vendor-data': NETWORK_AT_EACH_BOOT }),
+    ...(vendorData !== undefined && { 'vendor-data': vendorData }),
   }
   return isoImage(
     machine === 1 ? 'CIDATA' : 'cidata',

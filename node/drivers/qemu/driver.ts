@@ -91,14 +91,17 @@ export async function openQemu(
       guests,
       disks,
       checkStart: withDone(async (spec: VmSpec) =>
-        checkStart(spec, await guests.host.forCheck(spec.arch), guests.devices),
+        checkStart(spec, await guests.host.forCheck(spec.arch), guests),
       ),
       capture: disks.capture,
       follow: (granted) => disks.follow(granted.poolOf, (vm) => granted.of(vm)?.wanted === 'stopped'),
       workOn: (vm) => guests.work.of(vm),
       plug: (vm, plugs, done) =>
         answer(
-          guests.needed(vm, 'changed').then((guest) => plug(guest, disks, plugs)),
+          guests.needed(vm, 'changed').then(async (guest) => {
+            if (plugs.keys.includes('nics')) await guests.links?.filter(vm, plugs.spec, true)
+            return plug(guest, disks, plugs)
+          }),
           done,
         ),
       resumeFrom: (vm, saved, done) => answer(expectMemory(guests.folderOf(vm), saved), done),

@@ -46,7 +46,8 @@ import type { Accelerator, QemuMachine } from './machine.ts'
 import { BACKLOG } from '../common/tools.ts'
 import { SYSTEMS } from './architectures.ts'
 import { archOf } from '../../vm/hardware.ts'
-import { checkStart } from './start-check.ts'
+import { bootsOnce } from './layouts/two.ts'
+import { checkStart, type Offered } from './start-check.ts'
 import type { LoopbackGuard } from '../common/loopback-guard.ts'
 import type { Devices } from './devices/on-demand.ts'
 
@@ -58,7 +59,7 @@ export const READY_MS = 15_000
  */
 export const LOCK_SECONDS = 5
 
-type StartOptions = {
+type StartOptions = Omit<Offered, 'devices'> & {
   readonly folder: MachineFolder
   readonly host: Probed
   readonly taps?: Taps | undefined
@@ -76,10 +77,11 @@ type StartOptions = {
 export async function startGuest(config: QemuMachine, options: StartOptions): Promise<Guest> {
   const { folder, host, lacksData, loopback, onChange, onLack, arrival: m } = options
   // A booting guest needs no hot-plugged devices: it gets all its memory and CPUs from the start.
-  const { pluggedCpus: _cpus, pluggedMiB: _memory, ...whole } = config.spec
-  const machine = m === undefined ? { ...config, spec: whole } : config
+  const { bootedFrom: _source, pluggedCpus: _cpus, pluggedMiB: _memory, ...whole } = config.spec
+  const booting = { ...whole, ...(config.bootOnce === 'network' && { bootedFrom: config.bootOnce }) }
+  const machine = m === undefined ? { ...config, spec: booting } : { ...config, bootOnce: undefined }
   const { vm, name, epoch } = machine
-  await checkStart(machine.spec, host, options.devices)
+  await checkStart(machine.spec, host, options)
   const accelerator = host.accelerator as Accelerator
   const qemu = SYSTEMS[archOf(machine.spec)].program
   await mkdir(folder.path, { recursive: true, mode: 0o700 })
@@ -97,6 +99,8 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
     accelerator,
     passed,
     taps: options.taps,
+    links: options.links,
+    folders: options.folders,
     loopback,
     isArriving: m !== undefined,
   })
@@ -132,6 +136,14 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
     if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)])) {
       await raiseOomScore(processes.guest.pid)
       await guest.link.find()
+      const once = bootsOnce(machine)
+      // The firmware has its boot order already. The next reset gives it the usual one.
+      const order = once && {
+        path: `/machine/peripheral/${once.id}`,
+        property: 'bootindex',
+        value: once.usual,
+      }
+      if (order) await guest.process.qmp?.execute('qom-set', order).catch(() => {})
       // A failure to write the TPM marker is ignored. The guest already runs, so a full disk must not fail its start.
       if (paths.tpm !== undefined) await markTpm(paths.tpm).catch(() => {})
       if (forwardsOf(machine.spec.nics).length > 0)

@@ -67,6 +67,8 @@ import { archOfMachine, mainArch } from './architectures.ts'
 import { failureIn } from './small-vm/guest-terms.ts'
 import { devicesOnDemand, type Devices } from './devices/on-demand.ts'
 import type { NamedDevices } from '../../base/config/device-address.ts'
+import { specOf } from '../../vm/spec/stored-spec.ts'
+import type { Links } from '../common/links.ts'
 
 /**
  * The time that QEMU gets to answer when its guest is adopted. A healthy QEMU answers at once, and a hung QEMU must not
@@ -95,9 +97,15 @@ export type HypervisorOptions = {
   /** The provider of tap devices. Without it no guest can have a NIC on a Godwit network. */
   readonly taps?: Taps
   readonly devices?: NamedDevices
+  /** The host's folders that VMs may mount, by name. */
+  readonly folders?: Readonly<Record<string, string>>
+  /** Without it no guest can be on the LAN, or have rules for its NICs. */
+  readonly links?: Links
   /** Returns whether a read of this base would fail again, because data of its image has not been downloaded. */
   readonly lacksData?: (base: string) => boolean
   readonly starts?: Starts
+  /** Frees the memory for a guest, before each QEMU starts. */
+  readonly beforeStart?: () => Promise<void>
   /** Keeps guests behind NAT from the host's loopback. */
   readonly loopback?: LoopbackGuard
 }
@@ -123,11 +131,14 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly host: HostQemu
   readonly taps: Taps | undefined
   readonly devices: Devices
+  readonly folders: HypervisorOptions['folders']
+  readonly links: Links | undefined
   readonly #lacksData: HypervisorOptions['lacksData']
   readonly #loopback: LoopbackGuard | undefined
   readonly work = new WorkInProgress()
   readonly #root: string
   readonly #starts: Starts
+  readonly #beforeStart: HypervisorOptions['beforeStart']
   readonly #stores: Stores | undefined
   readonly #handlers: ((event: MachineEvent) => void)[] = []
   readonly #note: (text: string) => void
@@ -146,16 +157,22 @@ export class QemuHypervisor implements Guests<DiskFile> {
     host: HostQemu,
     note: (text: string) => void,
     {
+      beforeStart,
       devices = {},
+      folders,
       lacksData,
+      links,
       loopback,
       starts = (_, work) => work(),
       stores,
       taps,
-    }: Pick<HypervisorOptions, 'devices' | 'lacksData' | 'loopback' | 'starts' | 'stores' | 'taps'> = {},
+    }: Omit<HypervisorOptions, 'accelerator' | 'folder' | 'note'> = {},
   ) {
     this.taps = taps
+    this.folders = folders
+    this.links = links
     this.#starts = starts
+    this.#beforeStart = beforeStart
     this.devices = devicesOnDemand({ named: devices, root, note })
     this.#stores = stores
     this.#lacksData = lacksData
@@ -250,6 +267,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     await guest.release().catch((error: unknown) => this.#note(aboutGuest(record.name, error)))
     await guest.process.learnEngine()
     await this.devices.follow(guest)
+    if (record.spec !== undefined) this.links?.adopt(vm, specOf({ spec: record.spec }))
     this.#watch(guest)
   }
 
@@ -284,6 +302,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
 
   async #start(machine: QemuMachine, arrival?: string): Promise<Guest> {
     await this.#endWaiting(machine.vm)
+    await this.#beforeStart?.()
     const guest = await startGuest(machine, {
       folder: this.folderOf(machine.vm),
       host: await this.host.forStart(arrival !== undefined, machine.spec.arch),
@@ -294,6 +313,8 @@ export class QemuHypervisor implements Guests<DiskFile> {
       taps: this.taps,
       loopback: this.#loopback,
       devices: this.devices,
+      folders: this.folders,
+      links: this.links,
     }).catch(async (error: unknown) => {
       await this.devices.release(this.folderOf(machine.vm))
       throw error

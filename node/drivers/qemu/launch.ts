@@ -2,7 +2,9 @@
  * Builds the command with which this host launches a guest's QEMU. These choices are invisible to the guest, so each
  * host uses whatever it supports:
  *
- *   nat-filter.pl ──▶ taps.pl ──▶ network-taps.pl ──▶ confine.sh ──▶ tpm.ts ──▶ QEMU      one process, which becomes each in turn
+ *   nat-filter.pl ──▶ shared-folder.pl ──▶ macvtap.pl ──▶ taps.pl ──▶ network-taps.pl ──▶ confine.sh ──▶ tpm.ts ──▶ QEMU
+ *
+ * That is one process, which becomes each program in turn.
  *
  *   bridges are joined before QEMU starts   with Perl; otherwise QEMU's sandbox must let it run its helper, as root
  *   a user of its own (confinement.ts)      if the peer runs as root and may make mount namespaces
@@ -16,7 +18,7 @@ import { queuesOn } from './card-queues.ts'
 import { queuesOf } from './layouts/buses.ts'
 import { commandLine } from './command-line.ts'
 import { type Attempt, confine, tryConfinement } from './confinement.ts'
-import { queueDescriptors, type Taps } from '../network/taps.ts'
+import { queueDescriptors, tapDescriptor, type Taps } from '../network/taps.ts'
 import { networkJoiner } from './network-cards.ts'
 import type { MachineFolder, MachineRecord } from '../common/machine-folder.ts'
 import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
@@ -32,9 +34,10 @@ import type { LoopbackGuard } from '../common/loopback-guard.ts'
 import { guestIdOf, inGroup } from '../common/loopback-means.ts'
 import { passtLaunch } from './passt.ts'
 import type { Passed } from './devices/terms.ts'
-
-/** The number of the recvmsg system call, by Node's name of the architecture. */
-const RECVMSG: Readonly<Record<string, number>> = { x64: 47, arm64: 212 }
+import { macOf } from '../../vm/mac.ts'
+import { isOnLink } from '../../vm/nic-rules.ts'
+import { systemCalls } from '../common/system-calls.ts'
+import type { Links } from '../common/links.ts'
 
 export type Launch = {
   readonly command: readonly string[]
@@ -51,6 +54,8 @@ type Host = {
   readonly accelerator: Accelerator
   readonly taps?: Taps | undefined
   readonly passed?: Passed | undefined
+  readonly links?: Links | undefined
+  readonly folders?: Readonly<Record<string, string>> | undefined
   readonly isArriving?: boolean
   readonly loopback?: LoopbackGuard | undefined
 }
@@ -65,15 +70,29 @@ export async function launchOf(
   const queues = queuesOn(config, isRoot && joinerOf([]) !== undefined, host.isArriving === true)
   const { hasQueues } = queues
   const cards: string[] = []
+  const macvtaps: string[] = []
   for (const [index, nic] of spec.nics.entries()) {
-    if (nic.bridge === undefined) continue
-    const { bridge, vlans } = (await import('../network/linux/bridge-ports.ts')).portOf(nic)
+    if (!isOnLink(nic)) continue
+    const link = (await host.links?.linkOf(nic)) ?? {}
+    if ('parent' in link) {
+      macvtaps.push(...macvtapOf(index, String(link.parent), nic.mac ?? macOf(config.vm, index)))
+      continue
+    }
+    const { bridge, vlans } = (await import('../network/linux/bridge-ports.ts')).portOf({ ...nic, ...link })
     const descriptors = queueDescriptors(index, hasQueues ? queuesOf(spec, nic) : 1)
-    cards.push(descriptors.join(':'), bridge, vlans.join(':'))
+    cards.push(
+      descriptors.join(':'),
+      bridge,
+      vlans.join(':'),
+      host.links?.portName(config.vm, index) ?? 'tap%d',
+    )
   }
+  await host.links?.filter(config.vm, spec, false)
+  const shared =
+    spec.mounts && (await import('./shared-folders.ts')).foldersLaunch(spec, host.folders ?? {}, folder)
   const joiner = cards.length === 0 ? [] : joinerOf(cards)
   const networks = await networkJoiner(config, host.taps)
-  const hasTaps = cards.length + networks.length > 0 && joiner !== undefined
+  const hasTaps = cards.length + macvtaps.length + networks.length > 0 && joiner !== undefined
   const { hasVhost, cards: features } = await cardsOn(
     config,
     hasTaps && accelerator === 'kvm',
@@ -103,6 +122,8 @@ export async function launchOf(
   const nat = await natLaunch(config, folder, host.loopback, confined !== undefined)
   const command = [
     ...(nat.passt?.launcher ?? []),
+    ...(shared?.launcher ?? []),
+    ...macvtaps,
     ...(joiner ?? []),
     ...networks,
     ...(passed?.launcher ?? []),
@@ -112,6 +133,7 @@ export async function launchOf(
     program,
     ...commandLine(machine, paths, accelerator),
     ...(passed?.args ?? []),
+    ...(shared?.args ?? []),
     ...(nat.passt?.args ?? []),
   ]
   const served = servedAmong(confined?.disks ?? disks)
@@ -162,8 +184,15 @@ export async function reasonsForRoot(dataDir: string, hasBridges: boolean): Prom
 /** Returns the command prefix (taps.pl) that connects NICs to bridges, or undefined if this host cannot run that script. */
 function joinerOf(cards: readonly string[]): string[] | undefined {
   const [perl] = programsOf('perl')
-  const recvmsg = RECVMSG[process.arch]
+  const recvmsg = systemCalls(process.arch).get('recvmsg')
   if (perl === undefined || recvmsg === undefined) return undefined
   const beside = (name: string): string => join(import.meta.dirname, name)
   return [perl, beside('taps.pl'), String(recvmsg), beside('bridge-vlan.sh'), ...cards, '--']
+}
+
+/** Returns the command prefix that gives a NIC a macvtap on the host's NIC `parent`. */
+function macvtapOf(index: number, parent: string, mac: string): string[] {
+  const calls = systemCalls(process.arch)
+  const numbers = [calls.get('unshare'), calls.get('setns'), tapDescriptor(index)].map(String)
+  return ['perl', join(import.meta.dirname, 'macvtap.pl'), ...numbers, parent, mac, '--']
 }

@@ -9,6 +9,7 @@ import { mayBeGuest, ownAddresses } from '../common/guest-server.ts'
 import type { MachineFolder } from '../common/machine-folder.ts'
 import { idle } from '../common/waits.ts'
 import type { GuestAddress } from '../guest-port.ts'
+import { routeToGuest } from '../common/lan-shim.ts'
 
 const TABLE_MS = 1_000
 /** The time that a guest gets to answer an ARP request. */
@@ -27,6 +28,7 @@ export async function neighboursOf(folder: MachineFolder, macs: readonly string[
   const { text } = await readLog(folder, '')
   const printed = unknown.flatMap((mac) => printedAddress(text, mac) ?? []).filter(isOnLink)
   if (printed.length === 0) return known
+  for (const address of printed) await routeToGuest(address)
   await using socket = createSocket('udp4').on('error', () => {})
   for (const address of printed) socket.send('', DISCARD_PORT, address)
   await idle(ARP_MS)

@@ -8,9 +8,7 @@ import { qemuFailure } from '../common/failures.ts'
 import type { QemuMachine } from './machine.ts'
 import { programsOf } from '../common/tools.ts'
 import type { Cause } from '../../../protocols/causes.ts'
-
-/** The number of the setns system call, by Node's name of the architecture. */
-const SETNS: Readonly<Record<string, number>> = { x64: 308, arm64: 268 }
+import { systemCalls } from '../common/system-calls.ts'
 
 /**
  * Waits for the routers of a VM's networks, and returns the command prefix that opens its taps. The prefix is empty if
@@ -21,7 +19,7 @@ export async function networkJoiner(
   taps: Taps | undefined,
 ): Promise<string[]> {
   const cards = [] as (number | string)[]
-  const setns = SETNS[process.arch]
+  const setns = systemCalls(process.arch).get('setns')
   for (const [index, { network }] of spec.nics.entries()) {
     if (network === undefined) continue
     const refusal = (why: string, cause?: Cause): Error =>

@@ -14,6 +14,16 @@ import { SYSTEMS } from './architectures.ts'
 import type { Devices } from './devices/on-demand.ts'
 import { requireFirmware } from './firmware/firmware.ts'
 import type { Probed } from './probe.ts'
+import { checkFolders } from '../common/host-offers.ts'
+import type { Links } from '../common/links.ts'
+import { findVirtiofsd } from './abilities.ts'
+
+/** What the host's configuration offers to guests. */
+export type Offered = {
+  readonly devices: Pick<Devices, 'check'>
+  readonly folders?: Readonly<Record<string, string>> | undefined
+  readonly links?: Links | undefined
+}
 
 /**
  * Throws if this host cannot start a guest with this spec.
@@ -22,12 +32,18 @@ import type { Probed } from './probe.ts'
 export async function checkStart(
   spec: VmSpec,
   probed: Probed | undefined,
-  devices: Pick<Devices, 'check'>,
+  { devices, folders = {}, links }: Offered,
 ): Promise<void> {
   const { program } = SYSTEMS[archOf(spec)]
   if (identityOf(program) === undefined) throw toolMissing(program)
   if (probed?.accelerator === 'none') throw qemuFailure(spec.name, probed.why)
   await checkBridges(spec)
+  links?.check(spec)
+  checkFolders(spec, folders)
+  if (spec.mounts !== undefined && findVirtiofsd() === undefined)
+    throw qemuFailure(spec.name, 'its folders need virtiofsd, and a peer that runs as root', {
+      code: 'host-lacks',
+    })
   if (spec.firmware === 'uefi') requireFirmware(spec)
   const [missing] = spec.tpm === true ? missingTools(TPM_TOOLS) : []
   if (missing !== undefined) throw toolMissing(missing.tool)

@@ -1,10 +1,10 @@
 # Joins bridges for a guest before its QEMU starts, so that QEMU needs neither privileges nor a helper. Becomes the program, which inherits
 # each card's network device (tap) as a file descriptor. In Perl, because neither sh nor Node can make one, or receive one from QEMU's helper.
 #
-#   perl taps.pl RECVMSG JOIN [DESCRIPTORS BRIDGE VLANS]... -- PROGRAM ARGUMENT...
+#   perl taps.pl RECVMSG JOIN [DESCRIPTORS BRIDGE VLANS NAME]... -- PROGRAM ARGUMENT...
 #
 # RECVMSG is the number of that system call, JOIN the path of bridge-vlan.sh, which explains VLANS. DESCRIPTORS has a number for each
-# queue of the device, separated by colons. Only root can have more than one.
+# queue of the device, separated by colons. Only root can have more than one, and only root gives the device its NAME.
 use strict;
 use warnings;
 use POSIX ();
@@ -15,10 +15,10 @@ my ($recvmsg, $join) = splice @ARGV, 0, 2;
 $^F = 1023;
 
 while ($ARGV[0] ne '--') {
-  my ($descriptors, $bridge, $vlan) = splice @ARGV, 0, 3;
+  my ($descriptors, $bridge, $vlan, $name) = splice @ARGV, 0, 4;
   my @wanted = split /:/, $descriptors;
   if ($> == 0) {
-    own_tap($bridge, $vlan, @wanted);
+    own_tap($bridge, $vlan, $name, @wanted);
   } else {
     my $tap = helpers_tap($bridge, $vlan);
     POSIX::dup2($tap, $wanted[0]) // die "dup2: $!\n";
@@ -30,10 +30,10 @@ exec { $ARGV[0] } @ARGV or die "$ARGV[0]: $!\n";
 
 # It goes with its last descriptor. The flags are IFF_TAP, IFF_NO_PI and IFF_VNET_HDR.
 sub own_tap {
-  my ($bridge, $vlan, @wanted) = @_;
+  my ($bridge, $vlan, $name, @wanted) = @_;
   my ($TUNSETIFF, $IFF_MULTI_QUEUE) = (0x400454ca, 0x100);
   # The first call writes the name of the new device into the request, so that the others add queues to that device.
-  my $request = pack 'Z16 S x22', 'tap%d', 0x5002 | (@wanted > 1 ? $IFF_MULTI_QUEUE : 0);
+  my $request = pack 'Z16 S x22', $name, 0x5002 | (@wanted > 1 ? $IFF_MULTI_QUEUE : 0);
   for my $descriptor (@wanted) {
     open my $tap, '+<', '/dev/net/tun' or die "/dev/net/tun: $!\n";
     ioctl $tap, $TUNSETIFF, $request or die "no device for bridge $bridge: $!\n";

@@ -1,7 +1,7 @@
 /** Says what the protection rule of a site covers. */
 import { isDeepStrictEqual } from 'node:util'
 import { atNamedSite } from '../../toolkit/ask-site.ts'
-import { foldersOf } from '../../vm/containers/container-folders.ts'
+import { foldersOf, hostDisksOf } from '../../vm/host-offers.ts'
 import { siteRule } from '../../vm/protection/site-rule.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
@@ -25,6 +25,7 @@ export const BACKUP_COVERAGE = {
           isOfSite: rule.backups?.some((each) => isDeepStrictEqual(each, own)) === true,
         })),
         folders: foldersOf(specOf(vm)),
+        hostDisks: hostDisksOf(specOf(vm)),
         hasDisks: limitOf(specOf(vm), 'recovery point') === undefined,
       }))
     const volumes = savableVolumes(state).map(({ name }) => ({ id: volumeIdOf(site, { name }), name }))

@@ -49,6 +49,9 @@ import { lookUpDisks } from '../../drivers/disks.ts'
 import { whyNotServing } from '../../observation/host-status.ts'
 import { atHost, because, type Reason } from '../../../protocols/causes.ts'
 import { causeOfAbsence } from '../../placement/filters.ts'
+import { excessIn, withExcess } from '../../placement/memory-use.ts'
+import { CAPACITY, demandOf } from '../../state/capacity.ts'
+import { reservedAt } from '../../state/pair-status.ts'
 
 type Dependencies = OfSites & {
   readonly images: { readonly pull: Pull; readonly retention: Retention }
@@ -225,14 +228,22 @@ function forHost(ports: Ports, deps: Dependencies) {
     whyRuledOut(vm, standby) {
       const record = agreement.site.state.vms[vm]
       if (record === undefined) return undefined
-      const abilities = deps.observation().sample(standby)?.sample.abilities
+      const sample = deps.observation().sample(standby)?.sample
+      const abilities = sample?.abilities
       // The hardware is checked again, because the VM may have gained a TPM, for example, since its standby was chosen.
       const lacking = abilities && hardwareNeeded(specOf(record), abilities)
       if (lacking !== undefined) return because('host-lacks', lacking)
       const unable = whyNoStart(record, standby, abilities, logsOf(agreement))
       if (unable !== undefined) return cannotStart(unable)
-      if (specOf(record).placement === undefined) return undefined
+      // Once the VM is armed, the limit of all containers keeps its memory free.
+      const excessMiB = reservedAt(record) === standby ? 0 : excessIn(agreement.site.state, sample)
+      if (specOf(record).placement === undefined && excessMiB === 0) return undefined
       const host = hostsOf(logsOf(agreement), vm).find(({ id }) => id === standby)
+      const isShort =
+        host &&
+        CAPACITY.memory(withExcess({ ...host, published: { abilities, excessMiB } }), demandOf(record))
+      if (isShort && excessMiB > 0 && specOf(record).failover !== 'manual')
+        return because('other', 'the containers of its standby use the memory that it needs')
       const broken = host && whyNoTakeover(record, { ...host, published: { abilities } })
       return broken === undefined ? undefined : because('other', broken)
     },

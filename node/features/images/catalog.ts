@@ -7,7 +7,7 @@ import type { ImageId } from '../../../protocols/ids.ts'
 import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import type { HeldImage } from '../../../storage/records.ts'
-import { attempt, type Routine } from '../../base/routine.ts'
+import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { ImageView } from '../../rpc/views.ts'
 import type { SiteImage, SiteState } from '../../state/site.ts'
 import { PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
@@ -19,6 +19,8 @@ import type { PublishedNow } from './store/publications.ts'
 import { describeOwner } from './store/references.ts'
 import { allVersions, nameOf, versionsOf } from './store/versions.ts'
 import type { Context, Handlers } from './context.ts'
+import type { ContainerSettings } from '../../../storage/images/container-settings.ts'
+import { ask } from '../../toolkit/ask.ts'
 
 type Held = ReadonlyMap<ImageId, HeldImage>
 
@@ -51,6 +53,20 @@ export const IMAGE_CATALOG = {
   /** Looks up an image for a peer of another site (search.ts). */
   'image.find': ({ agreement }, { params }) =>
     imagesNamed(agreement.site.state.images, params.name).slice(0, FOUND_MAX),
+
+  *'image.health'(context, { params: { isHere, name } }) {
+    const { agreement, config, observation, ports } = context
+    const { image } = must(findImage(context, name))
+    const { settings } = ports.images
+    if (settings === undefined) return {}
+    const read = yield* attempt(waitFor<ContainerSettings>((done) => settings(image, done)))
+    const others = Object.keys(agreement.site.state.hosts).filter((host) => host !== config.identity.peer)
+    for (const host of read.ok || isHere ? [] : others.filter((each) => observation.liveness.reaches(each))) {
+      const told = yield* attempt(ask(context, host, 'image.health', { name: image, isHere: true }))
+      if (told.ok) return told.value
+    }
+    return { health: must(read).health }
+  },
 
   *'image.list'(context) {
     const images = allVersions(context.agreement.site.state.images)

@@ -50,6 +50,8 @@ function* importImage(context: Context, job: Job, order: Order): Routine<JobResu
   const { name, path, replace } = order
   const storeBytes = chunks.bytes()
   const stored = yield* attempt(storeWithinQuota(context, job, order))
+  if (!stored.ok && stored.failure.code === 'NAME_TAKEN' && order.container?.unless !== undefined)
+    return { name, note: 'the registry has no other version' }
   // The cleanup is skipped if nothing was stored, for example because the file is not an image.
   if (!stored.ok && chunks.bytes() !== storeBytes) yield* cleanUp(context, path, stored.failure)
   const { container, manifest, dataBytes, newBytes, notes = [] } = must(stored)

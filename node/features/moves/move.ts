@@ -39,7 +39,7 @@ import { whyBound } from '../vms/fleet-locks.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
 import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
-import { foldersOf } from '../../vm/containers/container-folders.ts'
+import { foldersOf, pinsOf } from '../../vm/host-offers.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { checkWorkloadMove, moveWorkload } from './workload-move.ts'
 
@@ -260,7 +260,11 @@ function warningsOf(
     (name) =>
       `the files in folder ${name} stay on ${context.config.identity.peerName}; ${vm.name} gets those that its new host has there`,
   )
-  const warnings = [...(cards ?? []), ...replicas, ...folders]
+  const pins = pinsOf(specOf(vm)).map(
+    (name) =>
+      `the device ${name} stays on ${context.config.identity.peerName}; ${vm.name} gets that of its new host`,
+  )
+  const warnings = [...(cards ?? []), ...replicas, ...folders, ...pins]
   return warnings.length === 0 ? {} : { warnings }
 }
 

@@ -53,7 +53,7 @@ export function* checkWorkloadMove(context: Context, vm: SiteVm, params: Order):
   if ((assigned ?? checks ?? window) !== undefined || mode !== 'auto')
     refuseFor('a driver program runs it, so it moves alone, at once, and in the way that the program chooses')
   if (specOf(vm).policy === 'pinned') refuse(refusedPinned(name))
-  refuseIf(noRoom(agreement.site.state, host, vm))
+  refuseIf(noRoom(agreement.site.state, host, vm, agreement.site.level))
   const to = nameOfPeer(context, host)
   const { abilities } = yield* ask(context, host, 'host.abilities', {}, { timeoutMs: ANSWER_MS })
   const why = refusesVms(agreement.mesh.state, host) || whyUnable(vm.spec, abilities as Abilities | undefined)

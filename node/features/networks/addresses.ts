@@ -6,11 +6,14 @@ import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import { newUlid, type VmId } from '../../../protocols/ids.ts'
 import { ADDRESSES_OF_VM_MAX } from '../../../protocols/limits.ts'
 import type { IssuedAddress } from '../../../protocols/networks.ts'
-import { failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { HOMELABS } from '../../../protocols/features.ts'
+import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { firstDefined } from '../../base/collections.ts'
 import { attempt, poll, type Routine } from '../../base/routine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import {
+  blockCount,
+  blockOf,
   freeAddresses,
   freeBlocks,
   isReleased,
@@ -22,7 +25,7 @@ import {
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteState } from '../../state/site.ts'
 import { memory } from '../../toolkit/feature.ts'
-import { proposeSite, retryOutdated } from '../../toolkit/logs.ts'
+import { proposeMesh, proposeSite, retryOutdated } from '../../toolkit/logs.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
 import { isOnNetwork } from '../../state/access/site-rights.ts'
 import type { Context } from './context.ts'
@@ -35,7 +38,15 @@ type Vm = {
   readonly addresses?: IssuedAddress[] | undefined
   /** The addresses that the VM had before its deletion. It gets those again that are still free. */
   readonly former?: readonly IssuedAddress[] | undefined
+  /** The fixed addresses without which the change is refused. The other ones in the spec are only preferred. */
+  readonly fixed?: readonly Fixed[]
 }
+type Fixed = Pick<IssuedAddress, 'address' | 'name'>
+
+export const fixedAddressesOf = (vm: { readonly spec: string }): Fixed[] =>
+  specOf(vm).nics.flatMap(({ fixedAddress: address, network: name }) =>
+    address && name ? { address, name } : [],
+  )
 
 /**
  * The time to wait for a network that was just created, or for an address block that is being granted. A follower waits
@@ -52,6 +63,7 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'NOT_FOUND',
   'BUSY',
   'SITE_LIMITED',
+  'USAGE',
   'VOLUME_REFUSED',
 ])
 
@@ -103,8 +115,12 @@ export function* withAddresses(
   commit: (addresses: IssuedAddress[] | undefined) => Routine<unknown>,
 ): Routine<unknown> {
   const { mesh, site } = context.agreement
-  const names = unaddressed(mesh.state, site.state, vm)
+  const fixed = (vm.fixed ?? []).filter(
+    ({ address }) => !vm.addresses?.some((held) => held.address === address),
+  )
+  const names = [...new Set([...unaddressed(mesh.state, site.state, vm), ...fixed.map(({ name }) => name)])]
   if (names.length === 0) return yield* commit(undefined)
+  for (const each of fixed) yield* obtain(context, each)
   const issued: IssuedAddress[] = []
   const used = networksIn(vm)
   // The address of a removed NIC is kept. The running guest may still have the NIC, and a new NIC on that network gets
@@ -119,10 +135,16 @@ export function* withAddresses(
   try {
     yield* pendingWork.beginProposal(work)
     for (const name of names) {
-      const former = vm.former?.find((each) => each.name === name)
-      issued.push(yield* issueAddress(context, name, vm.id, origin, former?.address))
+      const wanted = [...fixedAddressesOf(vm), ...(vm.former ?? [])].find((each) => each.name === name)
+      issued.push(yield* issueAddress(context, name, vm.id, origin, wanted?.address))
     }
+    const missed = fixed.find(({ address }) => !issued.some((held) => held.address === address))
+    if (missed !== undefined) refuse(notFree(missed))
     const answer = yield* commit([...kept, ...issued].slice(-ADDRESSES_OF_VM_MAX))
+    yield* releaseAddresses(
+      context,
+      (vm.addresses ?? []).filter((held) => fixed.some(({ name }) => name === held.name)),
+    )
     // A repeated creation of the same VM succeeds without taking its new addresses, which then are still reserved.
     isDecided = reservedFor(site.state.pool, origin).length === 0
     return answer
@@ -135,6 +157,40 @@ export function* withAddresses(
     if (isDecided) pendingWork.end(work)
     pendingWork.release(origin)
   }
+}
+
+const notFree = ({ address, name }: Fixed): Failure => ({
+  code: 'USAGE',
+  why: `this site cannot give out ${address} on network ${name}: it is taken, reserved, or not in the subnet`,
+  next: `godwit network show ${name}`,
+})
+
+/** Gets the block with a fixed address into the site's pool, and fails unless the address is then free. */
+function* obtain(context: Context, fixed: Fixed): Routine {
+  const { mesh, site } = context.agreement
+  const isFree = (): boolean => {
+    const next = nextIssue(context, fixed.name, fixed.address)
+    return next.ok && next.value.held.address === fixed.address
+  }
+  yield* poll(ARRIVAL_MS, () => nextIssue(context, fixed.name).ok)
+  if (isFree()) return
+  const network = networkNamed(mesh.state, fixed.name)
+  const pool = openPool(site.state, mesh.state)
+  const block = network && blockOf(network, fixed.address)
+  if (
+    network &&
+    pool &&
+    block !== undefined &&
+    block >= 0 &&
+    block < blockCount(network) &&
+    !network.blocks[block]
+  ) {
+    refuseIf(mesh.lacks(HOMELABS))
+    const owner = { network: network.id, site: context.config.identity.site, pool: pool.id }
+    yield* proposeMesh(context, { kind: 'blocks-grant', ...owner, total: 1, isEmpty: false, block })
+    if (yield* poll(ARRIVAL_MS, isFree)) return
+  }
+  refuse(whyNoAddress(context, fixed.name) ?? notFree(fixed))
 }
 
 /**

@@ -14,6 +14,7 @@ import { DISK_ALARMS, hasLessFree } from '../../observation/history/disk-trend.t
 import { withSiteArchs } from '../../placement/architectures.ts'
 import type { Context } from './context.ts'
 import { whyNotServing } from '../../observation/host-status.ts'
+import { excessIn, excessOf, withExcess } from '../../placement/memory-use.ts'
 
 /**
  * Returns the site's hosts, with unreachable hosts marked as unavailable. `vm` is the VM that is being placed, as in
@@ -56,8 +57,13 @@ const asSeen = (context: Context, hosts: readonly Host[], learnt?: AbilitiesByHo
       const abilities =
         learnt?.get(host.id) ?? sample?.abilities ?? abilitiesAsleep(context.agreement.site.state, host.id)
       const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
-      const published = { abilities, cannotWrite, criticalCheck, isDiskFull, lacksFolder, rttMs }
-      return { ...host, published, available: why === '', why }
+      const { state } = context.agreement.site
+      const use = {
+        excessMiB: excessIn(state, sample),
+        excessOf: (vm: VmId) => excessOf(state, vm, (peer) => context.observation.sample(peer)?.sample),
+      }
+      const published = { abilities, cannotWrite, criticalCheck, isDiskFull, lacksFolder, rttMs, ...use }
+      return withExcess({ ...host, published, available: why === '', why })
     }),
   )
 

@@ -102,9 +102,10 @@ function whyBusy({ moves }: Context, { id, name }: SiteVm): Failure | undefined 
 function whyMemoryNotLoaded({ ports }: Context, point: Point, vm: SiteVm): Failure | undefined {
   const { engine, id, memory, snapshot = id } = point
   if (memory === undefined || engine === undefined) return undefined
-  const why = specOf(vm).devices
-    ? 'the VM has got devices since'
-    : whyNotResumed(engine, ports.drivers.of(vm.id).transfer?.platform(specOf(point).arch))
+  const why =
+    (specOf(vm).devices ?? specOf(vm).mounts)
+      ? 'the VM has got devices or folders since'
+      : whyNotResumed(engine, ports.drivers.of(vm.id).transfer?.platform(specOf(point).arch))
   if (why === '') return undefined
   const next = `godwit vm snapshot restore ${vm.name} ${snapshot} --no-memory`
   return { code: 'USAGE', why: `the host of ${vm.name} cannot load the memory of ${snapshot}: ${why}`, next }

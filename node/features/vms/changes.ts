@@ -1,4 +1,5 @@
 /** Changes the spec of a VM that stays on its host. */
+import { isDeepStrictEqual } from 'node:util'
 import type { DiskState } from '../../../protocols/disk-state.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -38,7 +39,7 @@ import { notingRename } from '../../vm/spec/applied-spec.ts'
 import { levelOfSpec } from '../../vm/spec/spec-levels.ts'
 import type { VmSpec } from '../../vm/spec/spec.ts'
 import { namedSpecOf, specOf, writeSpec } from '../../vm/spec/stored-spec.ts'
-import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
+import { completeAddresses, fixedAddressesOf, whyNoAddresses } from '../networks/addresses.ts'
 import { learnAbilities, type AbilitiesByHost } from '../placement/host-abilities.ts'
 import { checkNewRules } from '../placement/rule-checks.ts'
 import { whyNoOtherSite, whyNotAutomatic } from './automatic-failover.ts'
@@ -52,6 +53,7 @@ import { changesOfRule, whyNotInherited } from './own-rule.ts'
 import { siteRule } from '../../vm/protection/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
 import { reasonOf } from '../../base/reasons.ts'
+import { withPins } from '../../placement/host-offers.ts'
 
 /**
  * The VMs whose new spec is not committed yet. A second change is refused meanwhile, because it would start from the
@@ -198,7 +200,7 @@ function* checkPluggable(context: Context, vm: SiteVm, learnt: Learnt, params: C
  * Returns the VM's spec after the requested changes.
  * @throws GodwitError when the changes are refused.
  */
-function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Change): VmSpec {
+function nextSpec(context: Context, vm: SiteVm, { abilities, disks }: Learnt, params: Change): VmSpec {
   const { images } = context.agreement.site.state
   const volume = freeVolumeIn(context)
   const before = namedSpecOf(vm)
@@ -212,7 +214,9 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
     })
   const patched = must(changeSpec(before, params.changes))
   const nics = Object.hasOwn(params.changes, 'nics') ? withDistinctMacs(vm.id, patched.nics) : patched.nics
-  const written = withKernel(keepingKernel(before, { ...patched, nics }))
+  const has = abilities.get(vm.host) ?? context.observation.sample(vm.host)?.sample.abilities
+  const pinned = withPins({ ...patched, nics, pinnedBy: before.pinnedBy }, [has])
+  const written = withKernel(keepingKernel(before, pinned))
   const misread = whyMisread(
     written.protect,
     ruleInForce(before.protect, siteRule(context.agreement.site.state.protect)),
@@ -316,7 +320,8 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
   const { [id]: _, ...vms } = site.vms
   // `apply`, which alone writes `applied`, first plans each document on its own, and another one may free the room.
   const isPlanned = earlier === undefined && atOnce.includes('applied')
-  if (!isPlanned && Object.hasOwn(site.hosts, vm.host)) refuseIf(noRoom({ ...site, vms }, vm.host, next))
+  if (!isPlanned && Object.hasOwn(site.hosts, vm.host))
+    refuseIf(noRoom({ ...site, vms }, vm.host, next, agreement.site.level))
   return { answer: { ...answer, ...(earlier && supposedOn(vm.host, next)) } }
 }
 
@@ -363,9 +368,9 @@ export function hostRefuses(
   const spec = specOf({ spec: text })
   const host = hostsOf({ ...logsOf(context.agreement), site }, vm.id).find((each) => each.id === vm.host)
   const abilities = told?.get(vm.host) ?? context.observation.sample(vm.host)?.sample.abilities
-  // The host's abilities are checked only if the VM's hardware changes.
-  const published = (abilities ?? told) &&
-    changedKeys(specOf(vm), spec).atNextStart.length > 0 && { published: { abilities } }
+  // The host's abilities are checked only if the VM's hardware or its project changes.
+  const isOther = changedKeys(specOf(vm), spec).atNextStart.length > 0 || specOf(vm).project !== spec.project
+  const published = (abilities ?? told) && isOther && { published: { abilities } }
   const request = requestOf({ ...vm, name: spec.name, spec: text })
   const addedMemoryMiB = request.memoryMiB - requestOf(vm).memoryMiB
   const why = host && whyNotStay({ ...request, addedMemoryMiB }, { ...host, ...published })
@@ -380,12 +385,14 @@ export function hostRefuses(
  */
 export function* proposeSpec(
   context: Context,
-  { addresses, id, name }: SiteVm,
+  { addresses, id, name, spec }: SiteVm,
   next: Pick<SiteVm, 'name' | 'spec'>,
   command: SiteCommand,
 ): Routine<unknown> {
   function* commit(): Routine<unknown> {
-    yield* completeAddresses(context, { id, addresses, spec: next.spec })
+    const before = fixedAddressesOf({ spec })
+    const fixed = fixedAddressesOf(next).filter((each) => !before.some((old) => isDeepStrictEqual(old, each)))
+    yield* completeAddresses(context, { id, addresses, spec: next.spec, fixed })
     return yield* proposeSite(context, command)
   }
   const changing = changingOf(context)

@@ -38,7 +38,7 @@ import { twinId } from '../../vm/twins.ts'
 import { attached, type VolumeFacts } from '../../vm/volume-disks.ts'
 import { isWithheld, userDataIn, withoutUserData } from '../../vm/user-data/withheld-user-data.ts'
 import { allVersions } from '../images/store/versions.ts'
-import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
+import { fixedAddressesOf, withAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { choose, forgetChoice } from '../placement/choice.ts'
 import { siteAfter, supposedOn } from '../placement/earlier-steps.ts'
 import { learnHosts } from '../placement/host-abilities.ts'
@@ -55,6 +55,10 @@ import { refusedAsRenamed, wasRenamedFrom } from '../../vm/spec/applied-spec.ts'
 import { extendedRule, whyNotInherited } from './own-rule.ts'
 import type { Context, Handlers } from './context.ts'
 import { driverOf, isContainer, QEMU } from '../../vm/runtimes.ts'
+import { HOMELABS } from '../../../protocols/features.ts'
+import { withPins } from '../../placement/host-offers.ts'
+import { withReserve } from '../../vm/containers/container-limits.ts'
+import { isOnLink } from '../../vm/nic-rules.ts'
 
 type Order = {
   /** The id of the new VM. A caller may choose it beforehand, so that a retry creates no second VM. */
@@ -126,7 +130,11 @@ export const VM_CREATION = {
     if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
     const images = disks.map((disk) => ({ ...disk, dataBytes: 0 }))
     const order = { ...terms, disks: images, preferred: host }
-    return yield* create(context, { ...order, mayUseReserve: isDrill, spec: () => specOf({ spec }) })
+    const own = specOf({ spec })
+    // A site with an older host still makes a clone, which then keeps the machine id of its original.
+    const isOlder = context.agreement.site.level < HOMELABS && own.cloudInit?.isClone
+    const known = isOlder ? { ...own, cloudInit: { userData: own.cloudInit?.userData ?? '' } } : own
+    return yield* create(context, { ...order, mayUseReserve: isDrill, spec: () => known })
   },
 } satisfies Handlers
 
@@ -175,7 +183,18 @@ export function* createNew(
   refuseIf(whyNotHeld(state, id ?? '', { spec: JSON.stringify(spec) }))
   refuseIf(whyNoReplicas(context.agreement.mesh.state, place, spec.protect))
   refuseIf(whyNotAutomatic(state, spec) ?? whyNoOtherSite(context, id ?? '', spec))
-  const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts)
+  const complete = (hosts: readonly Host[]): VmSpec => {
+    const chosen = withMachine(spec, hosts)
+    // A container with `reserve` could not move to a site of an older version.
+    const isKnown = Math.min(context.agreement.site.level, context.agreement.mesh.level) >= HOMELABS
+    if (!isKnown) return chosen
+    return withReserve(
+      withPins(
+        chosen,
+        hosts.map(({ published }) => published?.abilities),
+      ),
+    )
+  }
   const preferred = spec.disks.map((disk) => recordNamed(state, disk.volume ?? '')?.host).find(Boolean)
   return yield* create(context, {
     id,
@@ -196,7 +215,7 @@ function* create(context: Context, order: Order): Routine<Created> {
   const { agreement } = context
   const { dryRun, replaces } = order
   const { nics, placement } = order.spec([])
-  const needsBridge = nics.some(({ kind }) => kind === 'bridge')
+  const needsBridge = nics.some(isOnLink)
   const abilities = yield* learnHosts(context, placement, needsBridge)
   const site = siteAfter(agreement.site.state, order.earlier)
   const reachable = reachableHosts(context, abilities, undefined, site).filter(
@@ -240,8 +259,10 @@ function* create(context: Context, order: Order): Routine<Created> {
     ...(dryRun ? yield* missingProtection(context, id, spec) : []),
   ]
   const answer = { ...created, ...(warnings.length > 0 && { warnings }) }
+  // A VM that comes back from a recovery point takes any address if its own is taken.
+  const fixed = order.origin === undefined ? fixedAddressesOf(vm) : []
   const commit = (): Routine<unknown> =>
-    withAddresses(context, { ...vm, addresses: order.addresses }, (addresses = order.addresses) =>
+    withAddresses(context, { ...vm, addresses: order.addresses, fixed }, (addresses = order.addresses) =>
       proposeSite(context, { ...entry, ...(addresses && { addresses }) }),
     )
   try {
@@ -281,6 +302,7 @@ function* chooseHost(context: Context, order: Order, { id, ...vm }: NewVm, hosts
     ...demand,
     ...(!mayUseReserve && { addedMemoryMiB: demand.memoryMiB }),
     id: replaces ?? id,
+    original: order.twinOf,
     following: isFailover ? tiedAt(mesh, homeOf(mesh, replaces).site) : [],
     isHostNamed: order.required !== undefined,
     isNew: order.origin === undefined,

@@ -29,6 +29,9 @@ import { recordWanted, waitUntilReleased } from './without-majority.ts'
 import type { Context, Handlers } from './context.ts'
 import { refusalToStart } from '../../vm/barred.ts'
 import { tryToCatchUp } from '../../toolkit/logs.ts'
+import { HOMELABS } from '../../../protocols/features.ts'
+import type { BootSource } from '../../drivers/guests.ts'
+import type { VmSpec } from '../../vm/spec/spec.ts'
 
 type Wanted = SiteVm['wanted']
 
@@ -51,6 +54,13 @@ export const VM_POWER = {
   'vm.start': (context, call) => onceShown(context, startVm(context, call)),
   'vm.stop': (context, call) => onceShown(context, stopVm(context, call)),
   'vm.restart': (context, call) => onceShown(context, restartVm(context, call)),
+
+  *'vm.runs'(context, call) {
+    const vm = yield* atHost(context, call)
+    const mark =
+      vm.host === context.config.identity.peer ? context.ports.drivers.of(vm.id).runsOf?.(vm.id) : undefined
+    return { mark: mark ?? refuse({ code: 'UNSUPPORTED', what: `a count of the starts of ${vm.name}` }) }
+  },
 
   /** Resets a guest. A paused guest is also resumed, because it would not boot otherwise. */
   'vm.reset': (context, call) =>
@@ -90,6 +100,13 @@ function* startVm(context: Context, call: CallOf<'vm.start'>): Routine<VmView> {
   const { force } = call.params
   const vm = yield* atHost(context, call)
   yield* checkBar(context, vm)
+  if (call.params.boot !== undefined && context.vms.hasGuest(vm.id))
+    refuse({
+      code: 'USAGE',
+      why: `${vm.name} runs already`,
+      next: `godwit vm restart ${vm.name} --boot ${call.params.boot}`,
+    })
+  using _boot = bootOnce(context, vm, call.params.boot)
   if (force) claim(context, vm)
   yield* waitUntilReleased(context, vm, force)
   const start = (): Routine<VmView> => setWanted(context, vm, 'running')
@@ -108,12 +125,35 @@ function* restartVm(context: Context, call: CallOf<'vm.restart'>): Routine<VmVie
   // The VM is looked up again, because it may have changed or moved during the copy.
   const vm = yield* atHost(context, call)
   yield* checkBar(context, vm)
+  using _boot = bootOnce(context, vm, call.params.boot)
   yield* waitUntilReleased(context, vm)
   yield* checkPoolRoom(context, vm, poolIn(vm), true)
   const isStopped = wantedNow(context, vm) === 'stopped'
   return yield* withoutTwin(context, vm, () =>
     isStopped ? setWanted(context, vm, 'running') : restart(context, vm, kill),
   )
+}
+
+/** Has the VM's next start boot from `source`, if one is given. Only the VM's host knows of that, so no start is deferred. */
+function bootOnce(
+  { agreement, config, vms }: Context,
+  vm: SiteVm,
+  source?: BootSource,
+): Disposable | undefined {
+  if (source === undefined) return undefined
+  if (vm.host !== config.identity.peer) refuse({ code: 'PEER_UNREACHABLE', peer: vm.host, afterMs: 0 })
+  const why = whyNoBoot(specOf(vm), source)
+  if (why !== undefined) refuse({ code: 'USAGE', why: `${vm.name} cannot boot from ${source}: ${why}` })
+  refuseIf(agreement.site.lacks(HOMELABS))
+  return vms.bootOnce(vm.id, source)
+}
+
+function whyNoBoot({ disks, machine = 1, nics, runtime }: VmSpec, source: BootSource): string | undefined {
+  if (runtime !== undefined) return 'only a VM has firmware'
+  if (machine === 1) return 'it needs `vm set --machine latest`'
+  if (source === 'network') return nics.length === 0 ? 'it has no NIC' : undefined
+  const hasDisc = disks.some(({ ejected, media }) => media === 'cdrom' && !ejected)
+  return hasDisc ? undefined : 'it has no disc; `vm set --cdrom` gives it one'
 }
 
 /**

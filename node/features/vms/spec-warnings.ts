@@ -15,7 +15,7 @@ import { isSynchronous } from '../../vm/protection/protection.ts'
 import { siteRule } from '../../vm/protection/site-rule.ts'
 import type { VmSpec } from '../../vm/spec/spec.ts'
 import { specOf } from '../../vm/spec/stored-spec.ts'
-import { foldersOf } from '../../vm/containers/container-folders.ts'
+import { foldersOf, hostDisksOf } from '../../vm/host-offers.ts'
 import type { Context } from './context.ts'
 import { ruleInForce } from '../../vm/protection/rule-kinds.ts'
 
@@ -69,7 +69,11 @@ function uncoveredFolders({ agreement }: Context, vm: Planned): string[] {
   const spec = specOf(vm)
   const { backups, replicas } = ruleInForce(spec.protect, siteRule(agreement.site.state.protect))
   if ((backups ?? replicas) === undefined) return []
-  return foldersOf(spec).map((folder) => `the host folder ${folder} is in no backup or replica of ${vm.name}`)
+  const outside = [
+    ...foldersOf(spec).map((name) => `folder ${name}`),
+    ...hostDisksOf(spec).map((name) => `disk ${name}`),
+  ]
+  return outside.map((what) => `the host ${what} is in no backup or replica of ${vm.name}`)
 }
 
 function disarmedVms(context: Context, vm: Planned): string[] {

@@ -206,6 +206,7 @@ export const BACKUPS = {
           folders: z
             .array(z.string())
             .describe('the folders of its host that it mounts, which no rule covers'),
+          hostDisks: z.array(z.string()).optional().describe('the same for whole disks of its host'),
           hasDisks: z.boolean().describe('false if a driver program has them'),
         }),
       ),

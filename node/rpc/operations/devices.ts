@@ -12,7 +12,7 @@ const deviceView = z.object({
   address: word,
   state: z.enum(['present', 'unavailable', 'unknown']).describe('unknown: its host does not answer'),
   why: word.describe('why it is unavailable'),
-  holder: word.nullable().describe('the VM that holds it'),
+  holder: word.nullable().describe('the VM that holds it, or the containers that share it'),
   releasing: z.boolean().describe('it has left the spec of that VM, and is free once its guest has stopped'),
 })
 export type DeviceView = z.infer<typeof deviceView>

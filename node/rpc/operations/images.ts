@@ -43,6 +43,25 @@ const ROOM_KINDS = [
 export const IMAGES = {
   'image.list': { ...listOf('image', imageView), path: '/v1/images' },
   'image.show': { params: named, answer: imageView, kind: 'image', changes: false },
+  /** Reads the HEALTHCHECK of a container's image, on a host of this site that holds the image. */
+  'image.health': {
+    params: named.extend({ isHere: flag.describe('ask no other host') }),
+    answer: z.object({
+      health: z
+        .object({
+          test: z.array(z.string()),
+          intervalSeconds: z.number(),
+          timeoutSeconds: z.number(),
+          startSeconds: z.number(),
+          retries: z.number(),
+        })
+        .optional()
+        .describe("absent if it has none; 0 stands for Docker's default"),
+    }),
+    kind: 'image-health',
+    changes: false,
+    askers: 'site',
+  },
   /** Looks up an image by name, at whichever site has it. */
   'image.search': {
     params: named,
@@ -92,6 +111,11 @@ export const IMAGES = {
           login: z
             .strictObject({ user: z.string().max(1_024), password: secret, identityToken: secret.optional() })
             .optional(),
+          unless: z
+            .string()
+            .max(71)
+            .optional()
+            .describe('a digest; nothing is fetched if the tag still has it'),
           insecure: z.boolean().optional().describe('allows plain HTTP, and any certificate'),
           ca: z.string().max(32_768).optional().describe("certificates of the registry's CA, as PEM"),
         })

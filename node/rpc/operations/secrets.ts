@@ -4,7 +4,7 @@
  */
 import { z } from 'zod'
 import { ENVELOPE_LENGTH_MAX, NAME_LENGTH_MAX, USER_DATA_LENGTH_MAX } from '../../../protocols/limits.ts'
-import { changesVm, flag, named, type Rows, VM_ID } from './row.ts'
+import { changesVm, flag, named, onVm, type Rows, VM_ID } from './row.ts'
 
 export const envelope = z
   .string()
@@ -26,6 +26,28 @@ export const SECRET_OPERATIONS = {
     kind: 'vm-sealed',
     ...changesVm,
     reaches: 'guest',
+  },
+  /** Replaces the user data that a VM's host keeps. The guest gets it at its next start. */
+  'vm.set-user-data': {
+    params: named.extend({ userData: z.string().max(USER_DATA_LENGTH_MAX) }),
+    answer: z.object({ name: z.string() }),
+    kind: 'user-data-changed',
+    ...changesVm,
+    reaches: 'guest',
+  },
+  /** Compares values with the variables in a container's user data. Neither the values nor their digests leave the host. */
+  'vm.compare-variables': {
+    params: named.extend({
+      key: z.string().min(16).max(64).describe('a random text'),
+      digests: z
+        .record(z.string().max(256), z.string().max(64))
+        .describe('by name: HMAC-SHA-256 of the value under `key`, in hex'),
+    }),
+    answer: z.object({ differing: z.array(z.string()).describe('also the names that only one side has') }),
+    kind: 'variables-compared',
+    changes: false,
+    secret: true,
+    ...onVm,
   },
 } as const satisfies Rows
 

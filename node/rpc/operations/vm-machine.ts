@@ -4,6 +4,17 @@ import { protectionInForce, ruleChange } from '../../vm/spec/spec-protection.ts'
 import { withSite } from '../views.ts'
 import { awaited, changesVm, earlier, flag, named, nothing, type Rows, ruleDryRun, supposed } from './row.ts'
 
+const offers = z.array(
+  z.object({
+    name: z.string(),
+    kind: z.string(),
+    path: z.string(),
+    node: z.string().optional(),
+    projects: z.array(z.string()),
+    fault: z.string().optional(),
+  }),
+)
+
 const abilities = z.object({
   machines: z.array(z.number()).describe('layouts of virtual machines'),
   uefi: z.boolean(),
@@ -20,12 +31,18 @@ const abilities = z.object({
   hardware: z
     .array(z.string())
     .optional()
-    .describe('what guests can have of x86-64, arm64, arm64-uefi, secure-boot and tpm'),
+    .describe('what guests can have of x86-64, arm64, arm64-uefi, secure-boot, tpm and virtiofs'),
   networks: z
     .object({ lacks: z.array(z.string()), lans: z.array(z.string()) })
     .optional()
     .describe('what the host lacks for networks (root, or packages), and its IPv4 subnets'),
   folders: z.array(z.string()).optional().describe('names of its folders that containers may mount'),
+  offers: offers.optional().describe('its folders and devices, with the projects that may have each'),
+  lan: z
+    .object({ lacks: z.string().optional(), isBridge: z.boolean(), projects: z.array(z.string()) })
+    .optional()
+    .describe('why no guest can be on its LAN, and the projects whose operators may put one there'),
+  noFilter: z.string().optional().describe('why the NICs on its bridges can have no rules'),
   reservedMemoryMiB: z.number().optional().describe('memory that new and growing VMs leave to the host'),
   runtimes: z
     .array(z.object({ name: z.string(), lacks: z.string().optional() }))
@@ -101,6 +118,13 @@ export const VM_MACHINE = {
     answer: z.object({ keys: keys.describe('those that the guest has got; none if it is off') }),
     kind: 'vm-plugged',
     ...changesVm,
+  },
+  /** Lists the folders and devices of the hosts of this peer's site. A host that does not answer is left out. */
+  'host.offers': {
+    params: nothing,
+    answer: z.array(z.object({ host: z.string(), offers })),
+    kind: 'host-offers',
+    changes: false,
   },
   'host.abilities': {
     params: nothing,

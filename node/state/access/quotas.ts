@@ -5,7 +5,7 @@
  * failover or a recovery, because the VM already exists.
  */
 import type { Failure } from '../../../protocols/errors.ts'
-import { FLEETS } from '../../../protocols/features.ts'
+import { FLEETS, HOMELABS } from '../../../protocols/features.ts'
 import { projectNamed, projectOf, RESOURCES, type Resources } from './projects.ts'
 import type { SiteState } from '../site.ts'
 import { agreedSpec } from '../vm-spec.ts'
@@ -36,6 +36,12 @@ export function overQuota(
   const project = projectOf(next)
   const quota = projectNamed(state, project)?.quota
   if (quota !== undefined && Object.keys(quota).length === 0) return undefined
+  const unlimited = level >= HOMELABS && quota !== undefined && unlimitedIn(next, quota)
+  if (unlimited)
+    return {
+      code: 'USAGE',
+      why: `${next.name} needs a limit of ${unlimited}, because project ${project} has a quota`,
+    }
   const members = membersOf(state, project)
   const had = totalOf([members.get(next.id) ?? []].flat())
   const wants = sizeOf(next)
@@ -54,6 +60,16 @@ export function overQuota(
       return { code: 'OVER_QUOTA', vm: next.name, project, resource, more, used, limit }
   }
   return undefined
+}
+
+/** Returns the resource of which a container may use any amount, although the quota counts it. */
+function unlimitedIn(
+  vm: Sized,
+  quota: Partial<Record<keyof Resources, number | undefined>>,
+): string | undefined {
+  const { cpuLimit, memoryLimit } = agreedSpec(vm) as { cpuLimit?: unknown; memoryLimit?: unknown }
+  if (memoryLimit === 'none' && quota.memoryMiB !== undefined) return 'memory'
+  return cpuLimit === 'none' && quota.cpus !== undefined ? 'CPUs' : undefined
 }
 
 /** Returns the project's VMs at the site, and its VMs with a reservation there, by id. */

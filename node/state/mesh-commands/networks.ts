@@ -1,11 +1,11 @@
 /** Commands that create and delete networks, and give their blocks of addresses to sites (../networks.ts). */
-import { NETWORKS, PROTECTED_SITES } from '../../../protocols/features.ts'
+import { HOMELABS, NETWORKS, PROTECTED_SITES } from '../../../protocols/features.ts'
 import { siteId, ulid } from '../../../protocols/ids.ts'
 import { overlaps } from '../../../protocols/ipv4.ts'
 import { BLOCKS_MAX, NETWORK_RULES_MAX, NETWORKS_MAX } from '../../../protocols/limits.ts'
 import { issuedAddress, networkRule } from '../../../protocols/networks.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { boolean, integer, list } from '../../../protocols/shape.ts'
+import { boolean, integer, list, optional, since } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
 import type { MeshState } from '../mesh.ts'
 import {
@@ -74,12 +74,15 @@ export const NETWORK_COMMANDS = {
     pool: ulid,
     total: integer(1, BLOCKS_MAX),
     isEmpty: boolean,
+    /** The block that has a fixed address of a VM. It is granted unless a site has it already. */
+    block: since(HOMELABS, optional(integer(0, BLOCKS_MAX - 1))),
   })({
     ...OF_SITE,
-    apply(state, { network: id, isEmpty, total, ...owner }) {
+    apply(state, { block, network: id, isEmpty, total, ...owner }) {
       const network = state.networks?.[id]
       if (network === undefined || unreported(state, network).length > 0) return ok(undefined)
       Object.assign(network, { generation: generationOf(state), reported: {} })
+      if (block !== undefined && block < blockCount(network)) network.blocks[block] ??= { ...owner }
       let lacking = Math.min(
         total - blocksOf(network, owner.pool).length,
         Math.max(Number(isEmpty), spareBlocks(state, network)),

@@ -42,7 +42,7 @@ export const ARRIVALS = {
         full(others) ??
         whyNotBrought(state, vm, reservation) ??
         overQuota(state, { ...reservation, id: vm }, level) ??
-        noRoom(others, host, reservation) ??
+        noRoom(others, host, reservation, level) ??
         brokenAtHost(others, host, { ...reservation, id: vm }, 'joins', level)
       if (refused !== undefined) return failed(refused)
       state.reservations[vm] = reservation

@@ -38,7 +38,7 @@ export const DELETIONS = {
         nameTaken(state, id, next.name) ??
         full(state) ??
         overQuota(state, next, at.level) ??
-        noRoom(state, host, next) ??
+        noRoom(state, host, next, at.level) ??
         brokenAtHost(state, host, next, 'joins', at.level)
       if (refused !== undefined) return failed(refused)
       forgetDeletion(state, id)

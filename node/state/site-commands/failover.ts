@@ -32,13 +32,13 @@ export const PAIR_COMMANDS = {
     // A recovery of the site's log may drop this command, because the VM's host proposes the newest state of its
     // pairing with the standby again.
     uncommitted: 'dropped',
-    apply(state, { vm: id, ...terms }) {
+    apply(state, { vm: id, ...terms }, { level }) {
       const vm = state.vms[id]
       if (vm === undefined) return noVm(id)
       if (!hasEpoch(vm, terms.epoch)) return staleEpoch(vm, terms.epoch)
       if (terms.n <= (pairOf(vm)?.n ?? -1)) return ok(vm.epoch)
       if (terms.generation !== generationOf(state)) return staleTerms(vm, terms.n)
-      const refused = terms.state === 'armed' ? noRoom(state, terms.standby ?? '', vm) : undefined
+      const refused = terms.state === 'armed' ? noRoom(state, terms.standby ?? '', vm, level) : undefined
       if (refused !== undefined) return failed(refused)
       vm.pair = terms
       return ok(vm.epoch)
@@ -65,7 +65,7 @@ export const PAIR_COMMANDS = {
       if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
       const { [vm.id]: _, ...vms } = state.vms
       const refused =
-        (isDue ? deviceTaken(state, host, vm) : noRoom({ ...state, vms }, host, vm)) ??
+        (isDue ? deviceTaken(state, host, vm) : noRoom({ ...state, vms }, host, vm, level)) ??
         brokenAtHost(state, host, vm, 'failover', level)
       if (refused !== undefined) return failed(refused)
       if (vm.move !== undefined) vm.ended = { m: vm.move.m, how: 'cancelled', why: '', unsafe: true }

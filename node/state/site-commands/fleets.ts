@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { epoch } from '../../../protocols/epoch.ts'
-import { FLEETS, LAST_COPIES, OWNED_FACTS } from '../../../protocols/features.ts'
+import { HOMELABS, FLEETS, LAST_COPIES, OWNED_FACTS } from '../../../protocols/features.ts'
 import { revisionNumber } from '../../../protocols/fleets.ts'
 import { name, vmId } from '../../../protocols/ids.ts'
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
@@ -156,7 +156,7 @@ function changeVm(state: SiteState, { id, seen, spec, ...next }: VmChange, at: A
   return ok(undefined)
 }
 
-export function whyNoFit(state: SiteState, vm: SiteVm, level = FLEETS): Failure | undefined {
+export function whyNoFit(state: SiteState, vm: SiteVm, level = HOMELABS): Failure | undefined {
   const { [vm.id]: _, ...vms } = state.vms
-  return noRoom({ ...state, vms }, vm.host, vm) ?? overQuota(state, vm, level)
+  return noRoom({ ...state, vms }, vm.host, vm, level) ?? overQuota(state, vm, level)
 }

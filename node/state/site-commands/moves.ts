@@ -75,7 +75,7 @@ export const MOVES = {
       const refused =
         whyNotHeld(state, vm.id, { spec: spec ?? vm.spec }) ??
         (state.hosts[host]
-          ? (noRoom(state, host, vm) ?? brokenAtHost(state, host, vm, 'leads', level))
+          ? (noRoom(state, host, vm, level) ?? brokenAtHost(state, host, vm, 'leads', level))
           : whyNotTakenAlong(state, vm, level))
       if (refused !== undefined) return failed(refused)
       vm.move = { m, to, host, ...(spec !== undefined && { spec }) }

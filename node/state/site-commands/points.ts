@@ -36,7 +36,7 @@ export const POINT_COMMANDS = {
       const refused =
         whyNotKept(vm, command) ??
         overQuota(state, { ...vm, ...command }, at.level) ??
-        noRoom({ ...state, vms }, vm.host, { ...command, name: vm.name })
+        noRoom({ ...state, vms }, vm.host, { ...command, name: vm.name }, at.level)
       if (refused !== undefined) return failed(refused)
       vm.origin = { ...command.origin, replaced: { epoch: vm.epoch, spec: vm.spec } }
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
@@ -63,7 +63,7 @@ export const POINT_COMMANDS = {
       if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
       if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
       const refused =
-        noRoom({ ...state, vms }, command.host, { ...command, name: vm.name }) ??
+        noRoom({ ...state, vms }, command.host, { ...command, name: vm.name }, at.level) ??
         brokenAtHost(state, command.host, vm, 'failover', at.level)
       if (refused !== undefined) return failed(refused)
       if (vm.move !== undefined) vm.ended = { m: vm.move.m, how: 'cancelled', why: '', unsafe: true }

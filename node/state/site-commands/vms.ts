@@ -79,7 +79,7 @@ export const VMS = {
         full(state) ??
         (vm.origin ? undefined : whyNotHeld(state, id, vm)) ??
         (isFork ? undefined : overQuota(state, { id, ...vm }, level)) ??
-        noRoom(state, vm.host, vm) ??
+        noRoom(state, vm.host, vm, level) ??
         brokenAtHost(state, vm.host, { id, ...vm }, 'joins', level)
       if (refused !== undefined) return failed(refused)
       const first = firstEpoch(generationOf(state))
@@ -169,7 +169,7 @@ export const VMS = {
         nameTaken(others, id, next.name) ??
         whyNotHeld(state, id, next) ??
         overQuota(state, { ...vm, ...next }, at.level) ??
-        (isStranded ? undefined : noRoom(others, vm.host, { ...next, disks: vm.disks }))
+        (isStranded ? undefined : noRoom(others, vm.host, { ...next, disks: vm.disks }, at.level))
       if (refused !== undefined) return failed(refused)
       const renamed = dependents && next.name !== vm.name ? renamedInDependents(state, vm, next.name) : ok([])
       if (!renamed.ok) return renamed

@@ -7,7 +7,7 @@
  */
 import { hash } from 'node:crypto'
 import { slotted } from '../disk-slots.ts'
-import { ownMounts } from './container-folders.ts'
+import { ownMounts } from '../host-offers.ts'
 import { IMAGE_SLOT } from '../runtimes.ts'
 import type { VmSpec } from '../spec/spec.ts'
 

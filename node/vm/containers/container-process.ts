@@ -4,7 +4,8 @@
  */
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { type ContainerSettings, idOf } from '../../../storage/images/container-settings.ts'
-import { variablesIn } from './env-file.ts'
+import { signalOf, SIGTERM, SYSTEMD_HALT } from './container-rights.ts'
+import { PRIVATE_WORD, variablesIn } from './env-file.ts'
 import type { VmSpec } from '../spec/spec.ts'
 
 export type ContainerProcess = {
@@ -45,24 +46,31 @@ export function processOf(
   const account = accountOf(settings, container.user ?? own.user)
   if (!account.ok) return account
   const { home, ...user } = account.value
+  for (const group of container.groups ?? []) {
+    const gid = idOf(group) ?? settings.groups.find((each) => each.name === group)?.gid
+    if (gid === undefined)
+      return refuse(`the image has no group ${group}: write its number in container.groups`)
+    user.groups = [...user.groups, gid]
+  }
   const env = new Map([
     ['PATH', PATH],
     ['HOME', home],
     // The variable `container` tells an init that it does not own the hardware.
-    system ? ['container', 'godwit'] : ['HOSTNAME', name],
+    system ? ['container', 'godwit'] : ['HOSTNAME', container.hostname ?? name],
     ...settings.env.filter((line) => line.indexOf('=') > 0).map(variableOf),
     ...Object.entries(container.env ?? {}),
     ...(sidecars === undefined ? variablesIn(userData) : variablesOf(sidecar, userData)),
   ])
   const lines = [...env].map(([key, value]) => `${key}=${value}`)
   return ok({
-    argv: container.expand === true ? argv.map((word) => expanded(word, lines)) : argv,
+    argv: argv.map((word) => expanded(word, lines, container.expand)),
     env: lines,
     volumes: settings.volumes,
     user,
     workdir: container.workdir ?? own.workdir.replace(/^\/?/, '/'),
     system,
     stopSignal:
+      signalOf(container.stopSignal ?? '') ??
       (settings.system && !system ? undefined : signalOf(own.stopSignal)) ??
       (system ? SYSTEMD_HALT : SIGTERM),
   })
@@ -75,11 +83,12 @@ const variablesOf = (sidecar: string | undefined, userData: string): [string, st
     return of === sidecar ? [[name, value]] : []
   })
 
-export const expanded = (text: string, env: readonly string[]): string =>
-  text.replaceAll(
-    /\$\((\w+)\)/g,
-    (whole, key: string) => env.find((line) => line.startsWith(`${key}=`))?.slice(key.length + 1) ?? whole,
-  )
+/** Replaces each `$(NAME)` by that variable. Without `isForAll`, only the private words of a Compose file are replaced. */
+export const expanded = (text: string, env: readonly string[], isForAll = false): string =>
+  text.replaceAll(/\$\((\w+)\)/g, (whole, key: string) => {
+    if (!isForAll && !key.startsWith(PRIVATE_WORD)) return whole
+    return env.find((line) => line.startsWith(`${key}=`))?.slice(key.length + 1) ?? whole
+  })
 
 const AS_SYSTEM = { entrypoint: [], command: ['/sbin/init'], user: '' }
 
@@ -112,24 +121,6 @@ function accountOf(
     groups: [...new Set([gid, ...others.map((each) => each.gid)])],
     home: known?.home || '/',
   })
-}
-
-/** The names of the signals in the order of their numbers, starting at 1. */
-const SIGNALS =
-  'HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS'
-const SIGTERM = 15
-const SIGRTMIN = 34
-const SIGRTMAX = 64
-const SYSTEMD_HALT = SIGRTMIN + 3
-
-function signalOf(text: string): number | undefined {
-  const name = text.toUpperCase().replace(/^SIG/, '')
-  const [, end, offset = 0] = /^RT(MIN|MAX)([+-]\d+)?$/.exec(name) ?? []
-  const number =
-    end === undefined
-      ? (idOf(name) ?? SIGNALS.split(' ').indexOf(name) + 1)
-      : (end === 'MIN' ? SIGRTMIN : SIGRTMAX) + Number(offset)
-  return number >= 1 && number <= SIGRTMAX ? number : undefined
 }
 
 const refuse = (why: string): Outcome<never> => failed({ code: 'USAGE', why })

@@ -2,7 +2,8 @@
 import { type SlottedDisk, slotted } from '../disk-slots.ts'
 import { isSynchronous } from '../protection/protection.ts'
 import { limitOf } from '../runtime-limits.ts'
-import { CHANGES_SLOT, IMAGE_SLOT, isContainer, isSmallVm } from '../runtimes.ts'
+import { CHANGES_SLOT, IMAGE_SLOT, isContainer, isSmallVm, QEMU, sharesKernel } from '../runtimes.ts'
+import { KERNEL_KEYS } from '../spec/spec-container.ts'
 import type { NewSpec } from '../spec/spec.ts'
 import { isDisc } from '../kernel-disc.ts'
 import { isStack, membersOf, mountsOf } from './container-members.ts'
@@ -44,7 +45,18 @@ export function withChangesDisk(spec: NewSpec): NewSpec {
     : spec
 }
 
+const kernelKeyOf = (keys: NewSpec['container']): string | undefined =>
+  Object.entries(keys ?? {}).find(
+    ([key, value]) => Object.hasOwn(KERNEL_KEYS, key) && value !== undefined,
+  )?.[0]
+
+export const hasKernelKeys = ({ container, sidecars = {} }: NewSpec): boolean =>
+  [container, ...Object.values(sidecars)].some(kernelKeyOf)
+
 export function checkRuntime(spec: NewSpec, refuse: Refuse): void {
+  if (!sharesKernel(spec)) checkWhole(spec, refuse)
+  if (spec.mounts !== undefined && (spec.runtime ?? QEMU) !== QEMU)
+    refuse(['mounts'], "only a VM has it; a container's folders go into `container.mounts`")
   const noDevices = spec.devices && limitOf(spec, 'devices')
   if (noDevices) refuse(['devices'], noDevices)
   const noCopy = limitOf(spec, 'synchronous copy')
@@ -57,6 +69,17 @@ export function checkRuntime(spec: NewSpec, refuse: Refuse): void {
   for (const [index, disk] of spec.disks.entries())
     for (const key of ['mount', 'readOnly', 'shares', 'seed', 'sidecar'] as const)
       if (disk[key] !== undefined) refuse(['disks', index, key], 'a VM mounts its disks by itself')
+}
+
+/** Checks a workload that has a machine of its own. */
+function checkWhole(spec: NewSpec, refuse: Refuse): void {
+  const only = "only a container on its host's kernel"
+  if (spec.cpuLimit !== undefined) refuse(['cpus'], `a VM has whole CPUs; ${only} can have ${spec.cpuLimit}`)
+  if (spec.memoryLimit !== undefined)
+    refuse(['memoryMiB'], `a VM needs a size; ${only} can be without a limit`)
+  if (spec.reserve !== undefined && !isContainer(spec)) refuse(['reserve'], 'a VM reserves all of its memory')
+  const key = kernelKeyOf(spec.container)
+  if (key !== undefined && isContainer(spec)) refuse(['container', key], `${only} has it`)
 }
 
 function checkContainer(spec: NewSpec, refuse: Refuse): void {
@@ -74,6 +97,26 @@ function checkContainer(spec: NewSpec, refuse: Refuse): void {
     if (why !== undefined) refuse(['disks', index], why)
   }
   if (isStack(spec)) checkStack(spec, refuse)
+  checkOrder(spec, refuse)
+}
+
+/** Checks that the containers of a spec wait only for each other, and not in a circle. */
+function checkOrder(spec: NewSpec, refuse: Refuse): void {
+  let waiting = membersOf(spec)
+  const started = new Set<string | undefined>()
+  while (waiting.length > 0) {
+    const ready = waiting.filter(({ keys }) =>
+      (keys.after ?? []).every(({ sidecar }) => started.has(sidecar)),
+    )
+    const stuck = waiting[0]?.sidecar
+    if (ready.length === 0)
+      return refuse(
+        [...(stuck === undefined ? ['container'] : ['sidecars', stuck]), 'after'],
+        'it waits for itself, or for a sidecar that does not exist',
+      )
+    for (const { sidecar } of ready) started.add(sidecar)
+    waiting = waiting.filter((each) => !ready.includes(each))
+  }
 }
 
 function checkStack(spec: NewSpec, refuse: Refuse): void {

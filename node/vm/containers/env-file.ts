@@ -1,4 +1,11 @@
-/** The user data of a container: lines of `NAME=value`, as `docker run --env-file` reads them. A value is all that follows the `=`. */
+/**
+ * The user data of a container: lines of `NAME=value`, as `docker run --env-file` reads them. A value is all that follows the `=`.
+ * A value with line breaks is written as `NAME:base64=…`.
+ */
+
+/** The prefix of variables that hold a word of a command or a check, or a file, which must stay out of the spec. */
+export const PRIVATE_WORD = 'GODWIT_WORD_'
+export const ENCODED = ':base64'
 
 const ASSIGNMENT = /^\s*(?:export\s+)?([^=\s#\p{Cc}]+)=([^\0]*)$/u
 const SKIPPED = /^\s*(#|$)/
@@ -8,6 +15,8 @@ const linesOf = (text: string): string[] => text.split(/\r\n?|\n/)
 export const variablesIn = (text: string): [name: string, value: string][] =>
   linesOf(text).flatMap((line) => {
     const [, name, value = ''] = ASSIGNMENT.exec(line) ?? []
+    if (name?.endsWith(ENCODED))
+      return [[name.slice(0, -ENCODED.length), Buffer.from(value, 'base64').toString()]]
     return name === undefined ? [] : [[name, value]]
   })
 

@@ -71,6 +71,8 @@ export function withInherited(
   return [...new Map([...inherited, ...(all.get(key) ?? [])].map((mount) => [mount.target, mount])).values()]
 }
 
+const ON_THE_HOST = 'it becomes a new volume on the host, without the files of that share'
+
 function volumeIn({ leave, root }: Project, key: string, item: Value): Mounted | undefined {
   const { type, ...rest } = item.kind === 'map' ? longForm(item) : shortForm(item)
   if (type !== 'bind' && type !== 'tmpfs' && type !== 'volume')
@@ -78,6 +80,13 @@ function volumeIn({ leave, root }: Project, key: string, item: Value): Mounted |
   const declared =
     type === 'volume' && rest.source !== '' ? root.at('volumes').member(rest.source) : undefined
   const isFolder = declared?.at('driver_opts.o').text()?.split(',').includes('bind') === true
+  declared?.at('labels')
+  if ((declared?.at('driver').text() ?? 'local') !== 'local')
+    leave(declared?.at('driver') ?? item, ON_THE_HOST)
+  if (!isFolder && declared?.at('driver_opts.device').text()) {
+    declared.at('driver_opts').entries()
+    leave(declared.at('driver_opts'), ON_THE_HOST)
+  }
   if (!isFolder) return { key, item, type, ...rest }
   declared?.at('driver_opts').entries()
   return { key, item, ...rest, type: 'bind', source: declared?.at('driver_opts.device').text() ?? '' }
@@ -110,7 +119,7 @@ function shortForm(item: Value): Written {
 }
 
 function fileIn(
-  { leave, root }: Project,
+  { files, leave, root, stack, variables }: Project,
   key: string,
   item: Value,
   kind: 'configs' | 'secrets',
@@ -119,7 +128,17 @@ function fileIn(
     item.kind === 'map' ? [item.at('source').text(), item.at('target').text()] : item.texts()
   const isSecret = kind === 'secrets'
   const target = written.startsWith('/') ? written : `${isSecret ? '/run/secrets' : ''}/${written}`
-  const [file, content] = ['file', 'content'].map((key) => root.at(kind).member(name).at(key).text())
+  const declared = root.at(kind).member(name)
+  const [file, content, variable] = ['file', 'content', 'environment'].map((key) => declared.at(key).text())
+  if (stack && isSecret && file !== undefined && files.kindOf(file) !== 'file')
+    item.fail(`there is no file ${file}`)
+  // A stack's secret is a part of its user data, so that a new value updates the container.
+  const value =
+    isSecret && file !== undefined ? stack && files.read(file) : variable && stack && variables.get(variable)
+  if (value !== undefined)
+    return { key, item, type: 'text', source: value, target, isReadOnly: true, isSecret: true }
+  if (stack && declared.at('content').hasVariable())
+    return { key, item, type: 'text', source: content ?? '', target, isReadOnly: true, isSecret: true }
   const source = file ?? content
   if (source === undefined)
     return leave(item, `${target} is missing: only a \`file\` or \`content\` is passed in`)

@@ -1,5 +1,6 @@
 /** Builds the parts of a container's spec from the keys of a Compose service (compose.ts). */
-import { FORWARDS_MAX } from '../../../protocols/limits.ts'
+import { CHECK_LENGTH_MAX } from '../../../protocols/limits.ts'
+import type { ImageHealth } from '../../../storage/images/container-settings.ts'
 import { shellLine } from '../../../protocols/wording/shell-quoting.ts'
 import { variablesIn } from '../containers/env-file.ts'
 import { HEALTH_SETTINGS, isAllowed } from '../health.ts'
@@ -7,14 +8,35 @@ import { readEnvFile, secondsIn, type Variables, wordsIn } from './compose-text.
 import { forCommand, forShell, type Passwords, SECRET_NAME, URL_WITH_LOGIN } from './compose-passwords.ts'
 import type { Value } from './compose-value.ts'
 import { bytesIn, type Keys, mibOf, nameFor, numberIn } from './foreign-vm.ts'
+import { NO_LIMIT } from '../containers/container-limits.ts'
+import type { PrivateValues } from './compose-private.ts'
 
 /** A mounted text file. `name` is its path inside the mounted folder, or empty if the file itself is mounted. */
 export type TextFile = { readonly name: string; readonly text: string; readonly isProgram?: boolean }
 
+/** What `apply` knows of the site at which a Compose file runs as a stack. */
+type StackTerms = {
+  readonly site: string
+  /** The folders and devices of the site's hosts. */
+  readonly offers: readonly {
+    readonly name: string
+    readonly kind: string
+    readonly path: string
+    readonly node?: string | undefined
+  }[]
+  readonly networks: readonly { readonly name: string }[]
+  /** The quota of the stack's project. */
+  readonly quota: { readonly cpus: number | null; readonly memoryMiB: number | null }
+  /** Returns the name in the mesh for the image of a registry. */
+  readonly nameOf: (reference: string) => string
+  /** Returns the HEALTHCHECK of an image of the mesh, if it is known to have one. */
+  readonly healthOf: (image: string) => ImageHealth | undefined
+}
+
 export type Project = {
   readonly name: string
-  /** The name of the project's network. A project with a single service has none. */
-  readonly network: string | undefined
+  /** Absent for `godwit import`. */
+  readonly stack?: StackTerms | undefined
   readonly root: Value
   readonly variables: Variables
   /** Access to local files, with paths relative to the Compose file. */
@@ -32,14 +54,39 @@ export type Project = {
   readonly hostFolders: readonly string[]
   readonly volumeSize: string
   readonly after: string[]
+  /** The entries that a host's configuration needs for the file, and that none has. */
+  readonly lacking: { key: 'devices' | 'folders'; name: string; path: string; item: Value }[]
+  /** Reports a key without which the service behaves differently. */
   readonly leave: (value: { key: string }, why: string) => undefined
+  /** Reports something that the operator should know, although nothing is lost. */
+  readonly mention: (value: { key: string }, why: string) => undefined
 }
 
-export function programOf(service: Value, passwords: Passwords): Keys {
+/**
+ * Returns the words of a stack's command or check, without those that have a password or a part from a variable.
+ * @param read Splits the value into its words.
+ */
+function publicWords(
+  value: Value,
+  read: (value: Value) => string[],
+  passwords: Passwords,
+  hidden: PrivateValues,
+): string[] {
+  const words = read(value)
+  const plain = read(value.masked())
+  const marked = passwords.marked(words)
+  return words.map((word, at) =>
+    marked[at] === word && plain.includes(word) ? word : hidden.hide(word, marked[at] !== word),
+  )
+}
+
+/** @param hidden Given for a stack. */
+export function programOf(service: Value, passwords: Passwords, hidden: PrivateValues | undefined): Keys {
+  const read = (value: Value): string[] => (value.kind === 'list' ? value.texts() : (value.as(wordsIn) ?? []))
   const [entrypoint, command] = ['entrypoint', 'command'].map((key) => {
     const value = service.at(key)
-    const words = value.kind === 'list' ? value.texts() : value.as(wordsIn)
-    return words && passwords.marked(words)
+    if (value.kind === 'absent') return undefined
+    return hidden ? publicWords(value, read, passwords, hidden) : passwords.marked(read(value))
   })
   return {
     entrypoint: entrypoint?.map(forCommand),
@@ -50,28 +97,49 @@ export function programOf(service: Value, passwords: Passwords): Keys {
   }
 }
 
-export function limitsOf({ leave }: Project, service: Value): { cpus: number; memoryMiB: number } {
-  const limit = (key: string, older: string, read: typeof numberIn): number | undefined =>
-    [`deploy.resources.limits.${key}`, older]
-      .map((path) => service.at(path).as((text) => (text === '-1' ? 0 : read('it', text))))
-      .find(Boolean)
-  const cpus = limit('cpus', 'cpus', numberIn)
-  const bytes = limit('memory', 'mem_limit', bytesIn)
-  const given = [...(cpus ? [] : ['1 CPU']), ...(bytes ? [] : ['512 MiB'])]
-  if (given.length > 0) leave(service, `it had no limit, and gets ${given.join(' and ')}`)
-  if (cpus && !Number.isInteger(cpus)) leave(service, `its ${cpus} CPUs are rounded up`)
-  return { cpus: Math.ceil(cpus ?? 1), memoryMiB: Math.max(16, mibOf(bytes) ?? 512) }
+/** Returns the spec keys for the limits and the reservation of the services of one VM. */
+export function limitsOf({ mention, stack }: Project, services: readonly Value[]): Keys {
+  const amountOf = (service: Value, paths: string[], read: typeof numberIn): number | undefined =>
+    paths.map((path) => service.at(path).as((text) => (text === '-1' ? 0 : read('it', text)))).find(Boolean)
+  const all = services.map((service) => {
+    const cpus = amountOf(service, ['deploy.resources.limits.cpus', 'cpus'], numberIn)
+    const bytes = amountOf(service, ['deploy.resources.limits.memory', 'mem_limit'], bytesIn)
+    const needsCpus = !cpus && (stack === undefined || stack.quota.cpus !== null)
+    const needsMemory = !bytes && (stack === undefined || stack.quota.memoryMiB !== null)
+    const given = [...(needsCpus ? ['1 CPU'] : []), ...(needsMemory ? ['512 MiB'] : [])].join(' and ')
+    if (given !== '')
+      mention(
+        service,
+        `it had no limit, and gets ${given}${stack ? ', because its project has a quota' : ''}`,
+      )
+    return {
+      cpus: cpus ?? (needsCpus ? 1 : Infinity),
+      memoryMiB: Math.max(16, mibOf(bytes) ?? (needsMemory ? 512 : Infinity)),
+      keptCpus: amountOf(service, ['deploy.resources.reservations.cpus'], numberIn) ?? 0,
+      keptMiB:
+        mibOf(amountOf(service, ['deploy.resources.reservations.memory', 'mem_reservation'], bytesIn)) ?? 0,
+    }
+  })
+  const sum = (key: keyof (typeof all)[number]): number => all.reduce((total, each) => total + each[key], 0)
+  const cpus = Math.max(...all.map((each) => each.cpus))
+  const reserve = { cpus: sum('keptCpus') || undefined, memoryMiB: sum('keptMiB') || undefined }
+  return {
+    cpus: cpus === Infinity ? NO_LIMIT : cpus,
+    ...(sum('memoryMiB') === Infinity ? { memory: NO_LIMIT } : { memoryMiB: sum('memoryMiB') }),
+    reserve: (reserve.cpus ?? reserve.memoryMiB) && reserve,
+  }
 }
 
-/** The environment of a service. `ofFiles` lists the variables that an env file sets. */
+/** The environment of a service. `ofFiles` lists the variables that an env file sets, and `ofShell` those with a part from the shell or `.env`. */
 export type Environment = {
   readonly all: Map<string, string | undefined>
   readonly ofFiles: ReadonlySet<string>
+  readonly ofShell: ReadonlySet<string>
   readonly secrets: ReturnType<typeof secretsOf>
 }
 
 export function variablesOf(project: Project, service: Value): Environment {
-  const { files, leave, variables } = project
+  const { files, mention, stack, variables } = project
   const all = new Map<string, string | undefined>()
   for (const item of service.at('env_file').items()) {
     const option = (key: string): string | undefined =>
@@ -88,13 +156,34 @@ export function variablesOf(project: Project, service: Value): Environment {
   }
   const ofFiles = new Set(all.keys())
   const written = service.at('environment')
-  const pairs =
-    written.kind === 'map'
-      ? written.entries().map(([name, value]) => [name, value.text()])
-      : written.texts().map((text) => text.split(/=(.*)/s))
-  for (const [name = '', value = variables.get(name)] of pairs)
-    all.set(name, value ?? leave(written, `${name} has no value here`))
-  return { all, ofFiles, secrets: secretsOf(project, service, all) }
+  const ofShell = new Set<string>()
+  for (const { item, name, text } of written.pairs()) {
+    all.set(name, text ?? variables.get(name) ?? mention(written, `${name} has no value here`))
+    if (text === undefined || item.hasVariable()) ofShell.add(name)
+  }
+  return { all, ofFiles, ofShell, secrets: stack ? [] : secretsOf(project, service, all) }
+}
+
+/** Returns the public variables of a stack's service, and adds the others to `hidden`. */
+export function publicVariables(
+  service: Value,
+  { all, ofFiles, ofShell }: Environment,
+  passwords: Passwords,
+  hidden: PrivateValues,
+): Keys | undefined {
+  const env: [string, string][] = []
+  for (const [name, value] of all) {
+    if (value === undefined) continue
+    const isPassword =
+      (SECRET_NAME.test(name) && !name.endsWith('_FILE')) ||
+      URL_WITH_LOGIN.test(value) ||
+      passwords.has(value)
+    if (!isPassword && !ofFiles.has(name) && !ofShell.has(name)) env.push([name, value])
+    else if (/^[^=\s#/:]+$/.test(name) && !value.includes('\0')) hidden.add(name, value, isPassword)
+    else
+      service.at('environment').fail(`${name} cannot be the name of a private variable, or has a zero byte`)
+  }
+  return env.length > 0 ? Object.fromEntries(env) : undefined
 }
 
 export const fitsUserData = (name: string, value: string): boolean =>
@@ -169,101 +258,51 @@ function secretsOf(
 }
 
 /**
- * Returns the NICs for the services of one VM. A network publishes a port at every address, so a port that is bound to
- * one address is forwarded to a second NIC instead.
+ * Converts a `healthcheck`, using the image's values and then Docker's defaults. As in Docker, an unhealthy container is
+ * not restarted.
  */
-export function cardsOf({ after, leave, network }: Project, vm: string, services: readonly Value[]): Keys[] {
-  if (services.every((service) => service.at('network_mode').text() === 'none')) return []
-  const forwards = new Set<string>()
-  const listeners = new Map<string, Value>()
-  for (const service of services) {
-    const mode = service.at('network_mode')
-    if (mode.kind !== 'absent' && !mode.text()?.startsWith('service:'))
-      leave(mode, 'it has a NIC of its own, and only its `ports` are opened')
-    const ports = service
-      .at('ports')
-      .items()
-      .flatMap((item) => portsIn(item, leave))
-    for (const { address, port, target } of ports)
-      if (network && address === '')
-        after.push(`godwit network publish ${network} ${vm}:${target} --port ${port}`)
-      else forwards.add(`${address && `${address}:`}${port}:${target}`)
-    // All ports are open on the network, so `expose` serves only to find port conflicts.
-    const exposed = service
-      .at('expose')
-      .texts()
-      .map((port) => port.replace(/\/tcp$/, ''))
-    for (const port of new Set([...ports.map(({ target }) => target), ...exposed])) {
-      const other = listeners.get(port) ?? service
-      if (other !== service)
-        leave(
-          service,
-          `the port ${port}, which ${other.key} has too: one of them fails until it gets another`,
-        )
-      listeners.set(port, other)
-    }
-  }
-  const user =
-    forwards.size > 0 ? [{ kind: 'user', forwards: [...forwards] }] : network ? [] : [{ kind: 'user' }]
-  return [...(network ? [{ kind: 'network', network }] : []), ...user]
-}
-
-function portsIn(item: Value, leave: Project['leave']): { address: string; port: number; target: string }[] {
-  const part = (key: string): string => item.at(key).text() ?? ''
-  const text =
-    item.kind === 'map'
-      ? `${part('host_ip')}:${part('published')}:${part('target')}/${part('protocol') || 'tcp'}`
-      : item.text()
-  const [, address = '', from, , first, last = first, protocol = 'tcp'] =
-    /^(?:(?:([\da-f.:[\]]{0,48}):)?(?:(\d+)(-\d+)?)?:)?(\d+)(?:-(\d+))?(?:\/(tcp|udp|sctp))?$/.exec(
-      text?.toLowerCase() ?? '',
-    ) ?? item.fail('write [ADDRESS:]PORT:PORT')
-  const port = Number(from ?? 0)
-  const count = Number(last) - Number(first) + 1
-  if (count < 1 || Number(first) < 1 || Math.max(port + count - 1, Number(last)) > 65_535)
-    item.fail('a port is a number from 1 to 65535')
-  if (port === 0) return leave(item, 'it names no port of the host, and none is chosen') ?? []
-  if (address.includes(':') || protocol === 'sctp' || count > FORWARDS_MAX)
-    return leave(item, `only TCP and UDP over IPv4 are opened, in ranges of up to ${FORWARDS_MAX}`) ?? []
-  return Array.from({ length: count }, (_, at) => ({
-    address: address === '0.0.0.0' ? '' : address,
-    port: port + at,
-    target: `${Number(first) + at}${protocol === 'udp' ? '/udp' : ''}`,
-  }))
-}
-
-/** Converts a `healthcheck`, using Docker's defaults. As in Docker, an unhealthy container is not restarted. */
 export function healthOf(
   { leave }: Project,
-  key: string,
-  check: Value,
+  [key, service]: readonly [string, Value],
   passwords: Passwords,
+  {
+    hidden,
+    ofImage,
+  }: { readonly hidden: PrivateValues | undefined; readonly ofImage: ImageHealth | undefined },
 ): Keys | undefined {
+  const check = service.at('healthcheck')
   const test = check.at('test')
-  const [form = 'NONE', ...words] = test.kind === 'text' ? ['CMD-SHELL', ...test.texts()] : test.texts()
-  if (check.at('disable').isOn() || form === 'NONE') return undefined
-  if (form !== 'CMD' && form !== 'CMD-SHELL') test.fail('must begin with CMD, CMD-SHELL or NONE')
+  const read = (value: Value): string[] =>
+    value.kind === 'text' ? ['CMD-SHELL', ...value.texts()] : value.texts()
+  const written = hidden ? publicWords(test, read, passwords, hidden) : passwords.marked(read(test))
+  const [form = 'NONE', ...words] = written.length > 0 ? written : (ofImage?.test ?? [])
   const span = (setting: 'interval' | 'startPeriod' | 'timeout', value: Value, otherwise: number): string => {
     const text = `${value.as(secondsIn) || otherwise}s`
     const { longest } = HEALTH_SETTINGS[setting]
     return isAllowed(setting, text) ? text : (leave(value, `it is cut to ${longest}`) ?? longest)
   }
-  // A service's name resolves only once its check has passed, so the check uses 127.0.0.1 instead of that name.
-  const marked = passwords.marked(words)
-  const written = form === 'CMD' ? shellLine(...marked) : marked.join(' ')
-  // A check with a password runs in a shell, because only a shell expands the password's variable.
-  const line = (
-    form === 'CMD' && forShell(written) === written ? `exec:${written}` : forShell(written)
-  ).replaceAll(/(?<=:\/\/|\s-h |--host[ =])[\w.-]+/g, (host) => (host === key ? '127.0.0.1' : host))
+  // A check that something waits for is tried every second until it has passed.
+  check.at('start_interval')
+  const times = {
+    interval: span('interval', check.at('interval'), ofImage?.intervalSeconds || 30),
+    timeout: span('timeout', check.at('timeout'), ofImage?.timeoutSeconds || 30),
+    startPeriod: span('startPeriod', check.at('start_period'), ofImage?.startSeconds || 1),
+  }
+  const retries = check.at('retries').as((text) => numberIn('it', text)) || ofImage?.retries || 3
+  if (check.at('disable').isOn() || form === 'NONE') return undefined
+  if (form !== 'CMD' && form !== 'CMD-SHELL') test.fail('must begin with CMD, CMD-SHELL or NONE')
+  const text = form === 'CMD' ? shellLine(...words) : words.join(' ')
+  // An imported check with a password runs in a shell, because only a shell expands the password's variable.
+  const line = form === 'CMD' && forShell(text) === text ? `exec:${text}` : forShell(text)
+  // An imported service's name resolves only once its check has passed, so the check uses 127.0.0.1 instead.
+  const local = line.replaceAll(/(?<=:\/\/|\s-h |--host[ =])[\w.-]+/g, (host) =>
+    host === key ? '127.0.0.1' : host,
+  )
+  const own = hidden && line.length > CHECK_LENGTH_MAX / 2 && text === line ? hidden.hide(text, false) : line
   return {
-    checks: [line],
-    interval: span('interval', check.at('interval'), 30),
-    timeout: span('timeout', check.at('timeout'), 30),
-    startPeriod: span('startPeriod', check.at('start_period'), 1),
-    failures: Math.min(
-      HEALTH_SETTINGS.failures.max,
-      check.at('retries').as((text) => numberIn('it', text)) || 3,
-    ),
+    checks: [hidden ? own : local],
+    ...times,
+    failures: Math.min(HEALTH_SETTINGS.failures.max, retries),
     restarts: 0,
   }
 }

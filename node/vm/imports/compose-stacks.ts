@@ -13,7 +13,7 @@ export type Service = readonly [key: string, value: Value]
 export type Stack = readonly [Service, ...Service[]]
 
 export function stacksOf(
-  { leave }: Project,
+  { mention }: Project,
   services: readonly Service[],
   volumes: readonly Volume[],
 ): Stack[] {
@@ -28,9 +28,7 @@ export function stacksOf(
       group === tied[0] ? [tied.flat()] : tied.includes(group) ? [] : [group],
     )
   }
-  const jobs = services.flatMap(([, service]) =>
-    dependenciesOf(service).flatMap(({ condition, key }) => (condition?.text() === AFTER_ITS_END ? key : [])),
-  )
+  const jobs = jobsAmong(services)
   // In the choice of the main container a one-shot job ranks last, because the VM shuts down when its main container
   // exits successfully. The first writer of a volume ranks first, so that it keeps a volume that an earlier version has
   // given it.
@@ -41,10 +39,19 @@ export function stacksOf(
       .filter((each) => group.includes(each))
       .toSorted((a, b) => rank(a) - rank(b))
     for (const [, service] of others)
-      leave(service, `its own address: it is a sidecar of ${first?.[0]}, with which it shares files or ports`)
+      mention(
+        service,
+        `its own address: it is a sidecar of ${first?.[0]}, with which it shares files or ports`,
+      )
     return [first as Service, ...others]
   })
 }
+
+/** Returns the services for whose end another service waits. */
+export const jobsAmong = (services: readonly Service[]): string[] =>
+  services.flatMap(([, service]) =>
+    dependenciesOf(service).flatMap(({ key, until }) => (until === 'done' ? key : [])),
+  )
 
 /** Returns the service whose network address this service shares through `network_mode: service:NAME`. */
 const addressOf = (service: Value): [string] | undefined =>
@@ -57,7 +64,7 @@ export const sidecarIn = ([[first]]: Stack, key: string): string | undefined =>
 export function disksOf({ volumeSize }: Project, stack: Stack, volumes: readonly Volume[]): Keys[] {
   return volumes
     .filter(({ mounts }) => stack.some(([key]) => key === mounts[0]?.key))
-    .map(({ isSeeded, mounts, name }) => {
+    .map(({ isSeeded, mounts, name, size = volumeSize }) => {
       const own = mounts.find(({ key, subpath }) => key === stack[0][0] && subpath === undefined)
       const shares = mounts
         .filter((mount) => mount !== own)
@@ -70,7 +77,7 @@ export function disksOf({ volumeSize }: Project, stack: Stack, volumes: readonly
       return {
         volume: name,
         mount: own?.target,
-        size: volumeSize,
+        size,
         readOnly: own?.isReadOnly || undefined,
         seed: isSeeded ? undefined : false,
         shares: shares.length > 0 ? shares : undefined,
@@ -80,7 +87,7 @@ export function disksOf({ volumeSize }: Project, stack: Stack, volumes: readonly
 
 /** Merges the health checks of a VM's services. A VM has one `health`, so the first check sets the timing for all. */
 export function healthOfAll(
-  { leave }: Project,
+  { leave, mention }: Project,
   stack: Stack,
   all: readonly (Keys | undefined)[],
 ): Keys | undefined {
@@ -90,7 +97,7 @@ export function healthOfAll(
     if (check === undefined) return []
     const timesOf = (each: Keys | undefined): string => JSON.stringify({ ...each, checks: undefined })
     if (timesOf(all[at]) !== timesOf(all.find(Boolean)))
-      leave(service.at('healthcheck'), 'it gets the times and retries of the first check of its VM')
+      mention(service.at('healthcheck'), 'it gets the times and retries of the first check of its VM')
     if (all.slice(0, at).filter(Boolean).length < CHECKS_MAX)
       return sidecar ? `in:${sidecar} ${check}` : check
     return leave(service.at('healthcheck'), `a VM has at most ${CHECKS_MAX} checks`) ?? []
@@ -98,46 +105,73 @@ export function healthOfAll(
   return checks.length > 0 ? { ...all.find(Boolean), checks } : undefined
 }
 
-const AFTER_ITS_END = 'service_completed_successfully'
-
-function dependenciesOf(
-  service: Value,
-): { key: string; condition: Value | undefined; isOptional: boolean }[] {
-  const all = service.at('depends_on')
-  const entries = all.kind === 'map' ? all.entries() : all.texts().map((key) => [key, undefined] as const)
-  return entries.map(([key, terms]) => ({
-    key,
-    condition: terms?.at('condition'),
-    isOptional: terms?.at('required').text() === 'false',
-  }))
+type State = 'done' | 'healthy' | 'started'
+const STATES: Readonly<Record<string, State>> = {
+  service_started: 'started',
+  service_healthy: 'healthy',
+  service_completed_successfully: 'done',
 }
 
-/**
- * Returns for each stack (the Compose services of one VM) the stacks that start before it. Joining services into stacks
- * can create a dependency cycle, which is then cut.
- */
-export function orderOf({ leave }: Project, stacks: readonly Stack[]): Map<Stack, Set<Stack>> {
-  const needs = new Map(stacks.map((stack) => [stack, new Set<Stack>()]))
+/** Returns what a service waits for. A service that has another's address or a link to it waits for that one too. */
+function dependenciesOf(service: Value): { key: string; until: State; isOptional: boolean }[] {
+  const all = service.at('depends_on')
+  const entries = all.kind === 'map' ? all.entries() : all.texts().map((key) => [key, undefined] as const)
+  const written = entries.map(([key, terms]) => {
+    const condition = terms?.at('condition')
+    const until =
+      STATES[condition?.text() ?? 'service_started'] ??
+      (condition ?? all).fail(`write ${Object.keys(STATES).join(', ')}`)
+    return { key, until, isOptional: terms?.at('required').text() === 'false' }
+  })
+  const linked = service
+    .at('links')
+    .texts()
+    .map((link) => link.replace(/:.*/, ''))
+  const implied = [...(addressOf(service) ?? []), ...linked].filter(
+    (key) => !written.some((each) => each.key === key),
+  )
+  return [...written, ...implied.map((key) => ({ key, until: 'started' as const, isOptional: false }))]
+}
+
+/** The order of a Compose file's services. */
+export type Order = {
+  /** For each VM, the VMs that start before it. */
+  readonly needs: ReadonlyMap<Stack, Set<Stack>>
+  /** For each VM that others need more of than its start, the value of `readyWhen`. */
+  readonly readyWhen: Map<Stack, State>
+  /** For each service, the value of `after` among the containers of its VM. */
+  readonly after: Map<string, Keys[]>
+}
+
+/** Joining services into VMs can create a dependency cycle, which is then cut. */
+export function orderOf({ leave }: Project, stacks: readonly Stack[]): Order {
+  const order: Order = {
+    needs: new Map(stacks.map((stack) => [stack, new Set()])),
+    readyWhen: new Map(),
+    after: new Map(),
+  }
   const reaches = (from: Stack, to: Stack): boolean => {
     const seen = new Set([from])
-    for (const stack of seen) for (const next of needs.get(stack) ?? []) seen.add(next)
+    for (const stack of seen) for (const next of order.needs.get(stack) ?? []) seen.add(next)
     return seen.has(to)
   }
   for (const stack of stacks)
-    for (const [, service] of stack)
-      for (const { condition, isOptional, key } of dependenciesOf(service)) {
+    for (const [own, service] of stack)
+      for (const { isOptional, key, until } of dependenciesOf(service)) {
         const other = stacks.find((each) => each.some(([name]) => name === key))
-        const item = condition?.kind === 'text' ? condition : service.at('depends_on')
+        const item = service.at('depends_on')
         if (other === undefined) {
-          if (!isOptional) service.at('depends_on').fail(`there is no active service ${key}`)
-        } else if (condition?.text() === AFTER_ITS_END) leave(item, `it does not wait for ${key} to end`)
+          if (!isOptional) item.fail(`there is no active service ${key}`)
+        } else if (other === stack)
+          order.after.set(own, [...(order.after.get(own) ?? []), { sidecar: sidecarIn(stack, key), until }])
         else if (reaches(other, stack))
           leave(item, `it does not wait for ${key}, and starts again if it fails`)
         else {
-          needs.get(stack)?.add(other)
-          if (condition?.text() === 'service_healthy')
-            leave(item, `it waits until ${key} runs, whose name answers once it is healthy`)
+          order.needs.get(stack)?.add(other)
+          if (until === 'done' && other[0][0] !== key) leave(item, `it does not wait for ${key} to end`)
+          else if (until !== 'started' && order.readyWhen.get(other) !== 'done')
+            order.readyWhen.set(other, until)
         }
       }
-  return needs
+  return order
 }

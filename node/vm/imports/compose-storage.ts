@@ -5,6 +5,8 @@
  *   a file, or a small read-only folder       text in the spec. What is large, binary or private is copied in later
  *   a read-only folder with an absolute path  stays a folder of the host, as does one that --host-folder names
  *
+ * In a stack, every absolute path stays a folder of the host.
+ *
  * Invariant: each mount is kept, or reported as left behind together with the consequence.
  */
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -12,18 +14,29 @@ import type { Mounted } from './compose-mounts.ts'
 import type { Project, TextFile } from './compose-service.ts'
 import { type Keys, nameFor } from './foreign-vm.ts'
 import { takesNoMount } from '../containers/container-spec.ts'
+import type { PrivateValues } from './compose-private.ts'
 
 /** The most bytes of all inline files in one spec. The spec's other keys need the rest. */
 export const TEXT_BYTES_MAX = SPEC_BYTES_MAX / 2
 
-export type Volume = { readonly name: string; readonly isSeeded: boolean; readonly mounts: Mounted[] }
+export type Volume = {
+  readonly name: string
+  readonly isSeeded: boolean
+  readonly mounts: Mounted[]
+  /** The size that its declaration has under `x-godwit`. */
+  size?: string | undefined
+}
 /** A local file or folder that `vm cp` has to copy to the target of `mount`. */
-export type Copy = { readonly mount: Mounted; readonly from: string; readonly isFolder: boolean }
+export type Copy = {
+  readonly mount: Mounted
+  readonly from: string
+  readonly isFolder: boolean
+  readonly volume?: string | undefined
+}
 
 /** The host paths that a container cannot mount, each with the consequence for the container. */
 const OF_THE_HOST: readonly (readonly [source: RegExp, consequence: string])[] = [
   [/(docker|podman|containerd)\.sock$/, 'there is no Docker to ask, so it sees and starts no containers'],
-  [/^\/etc\/(localtime|timezone)$/, 'its clock shows UTC, unless `environment` has TZ'],
   [
     /^\/(dev|proc|sys|run|var\/(run|log)|lib)(\/|$)|^\/(etc)?$|\.sock$|\/\.X11/,
     'it does not see the system of its host',
@@ -39,13 +52,17 @@ export class Storage {
   readonly copies: Copy[] = []
   /** The paths of the host folders that are mounted, by folder name. */
   readonly hostFolders = new Map<string, string>()
+  /** The services that mount their host's time zone. */
+  readonly localTime = new Set<string>()
+  /** The mounts of devices. */
+  readonly devices: Mounted[] = []
   readonly #project: Project
   /** The mounts that do not become volumes. */
   readonly #others: (Mounted & { readonly keys?: Keys })[] = []
 
   constructor(project: Project, all: readonly Mounted[]) {
     this.#project = project
-    const kept = all.filter((mount) => this.#canHave(mount))
+    const kept = all.filter((mount) => !this.#takesFromHost(mount) && this.#canHave(mount))
     const folders = kept.filter(
       (mount) => mount.type === 'bind' && (this.#isNamed(mount) || this.#isFolder(mount)),
     )
@@ -60,7 +77,12 @@ export class Storage {
    * Returns `container.mounts` for a service.
    * @param room The part of TEXT_BYTES_MAX that is left in the service's spec.
    */
-  mountsOf(key: string, room: { bytes: number }, hasPassword: (text: string) => boolean): Keys[] {
+  mountsOf(
+    key: string,
+    room: { bytes: number },
+    hasPassword: (text: string) => boolean,
+    hidden?: PrivateValues,
+  ): Keys[] {
     return this.#others
       .filter((mount) => mount.key === key)
       .flatMap((mount): Keys[] => {
@@ -73,6 +95,8 @@ export class Storage {
         const isFolder = type === 'bind' && this.#isFolder(mount)
         const isPublic = files?.some(({ text }) => hasPassword(text) || LOOKS_PRIVATE.test(text)) === false
         const travels = isPublic && bytes <= room.bytes
+        if (hidden && type === 'text' && (mount.isSecret || !travels))
+          return [{ path, text: hidden.hide(source, true), readOnly }]
         if (travels) room.bytes -= bytes
         else if (type === 'text')
           this.#project.leave(item, `${path} is empty: its content is large or private`)
@@ -85,6 +109,35 @@ export class Storage {
         // A folder gets a tmpfs beneath its files, to hide what the image has at that path.
         return isFolder ? [{ path, tmpfs: true }, ...mounts] : mounts
       })
+  }
+
+  /** Handles the mounts of the host's time zone and devices, and a stack's absolute paths. Returns false for all others. */
+  #takesFromHost(mount: Mounted): boolean {
+    const { files, lacking, stack } = this.#project
+    const { isReadOnly, item, key, source, target, type } = mount
+    if (type !== 'bind' || !/^[/~]/.test(source) || /\.configs\.\d+$/.test(item.key)) return false
+    const path = files.absolute(source)
+    if (/^\/etc\/(localtime|timezone)$/.test(path)) {
+      if (target !== path)
+        this.#project.leave(item, `the host's time zone is at ${path}, and not at ${target}`)
+      return Boolean(this.localTime.add(key))
+    }
+    if (/^\/dev\/(dri|net\/tun|serial\/.*\/|tty(ACM|USB))/.test(path)) return this.devices.push(mount) > 0
+    if (
+      stack === undefined ||
+      takesNoMount(target) ||
+      OF_THE_HOST[0]?.[0].test(path) ||
+      isInside(path, '/dev')
+    )
+      return false
+    const [offer] = stack.offers
+      .filter((each) => each.kind === 'folder' && isInside(path, files.absolute(each.path)))
+      .toSorted((a, b) => b.path.length - a.path.length)
+    const folder = offer?.name ?? this.#nameOf(path, isReadOnly)
+    if (offer === undefined) lacking.push({ key: 'folders', name: folder, path, item })
+    const subpath = offer && path.slice(files.absolute(offer.path).length).replace(/^\//, '')
+    this.#others.push({ ...mount, keys: { folder, subpath: subpath || undefined } })
+    return true
   }
 
   #isNamed({ source }: Mounted): boolean {
@@ -119,7 +172,7 @@ export class Storage {
   }
 
   #addVolume(mount: Mounted): void {
-    const { leave, name, root } = this.#project
+    const { mention, name, root } = this.#project
     const { isUnseeded, item, source, target } = mount
     const declared = source === '' ? undefined : root.at('volumes').member(source)
     const isExternal = declared?.at('external').kind === 'text' && declared.at('external').isOn()
@@ -127,11 +180,12 @@ export class Storage {
     // An anonymous volume is named after the service that declared it. The path of the mount's key in the Compose file
     // names that service, also for `volumes_from`.
     const volume = own ?? `${name}-${declared ? source : `${item.key.split('.')[1]}-${target}`}`
-    if (this.#mount(nameFor(volume), !isUnseeded, mount) && declared)
-      leave(
-        item,
-        `the files that the volume ${source} has in Docker: godwit vm cp --archive copies them to ${target}`,
-      )
+    if (!this.#mount(nameFor(volume), !isUnseeded, mount) || declared === undefined) return
+    mention(
+      item,
+      `the files that the volume ${source} has in Docker: godwit vm cp --archive copies them to ${target}`,
+    )
+    Object.assign(this.volumes.get(nameFor(volume)) ?? {}, { size: declared.at('x-godwit.size').text() })
   }
 
   #addFolder(mount: Mounted, folders: readonly Mounted[]): void {
@@ -150,8 +204,8 @@ export class Storage {
       return void this.#others.push({ ...mount, keys: { folder: this.#nameOf(top, isReadOnly), subpath } })
     const whole = users.filter((other) => pathOf(other) === top)
     const first = whole.find((other) => !other.isReadOnly) ?? whole[0] ?? mount
-    if (this.#mount(nameFor(`${name}-${first.key}-${first.target}`), false, { ...mount, subpath }))
-      this.#copy(first, first.source, true)
+    const volume = nameFor(`${name}-${first.key}-${first.target}`)
+    if (this.#mount(volume, false, { ...mount, subpath })) this.#copy(first, first.source, volume)
   }
 
   #addFile(mount: Mounted, all: readonly Mounted[]): void {
@@ -178,11 +232,12 @@ export class Storage {
     return known === undefined
   }
 
-  #copy(mount: Mounted, source: string, isFolder = false): void {
-    const { files, leave } = this.#project
+  /** @param volume Given for a folder. */
+  #copy(mount: Mounted, source: string, volume?: string): void {
+    const { files, mention } = this.#project
     if (files.kindOf(source) !== undefined)
-      this.copies.push({ mount, from: files.absolute(source), isFolder })
-    else leave(mount.item, `${source} is not here, so ${mount.target} is empty until godwit vm cp fills it`)
+      this.copies.push({ mount, from: files.absolute(source), isFolder: volume !== undefined, volume })
+    else mention(mount.item, `${source} is not here, so ${mount.target} is empty until godwit vm cp fills it`)
   }
 
   #nameOf(path: string, isReadOnly: boolean): string {
@@ -197,4 +252,5 @@ export class Storage {
   }
 }
 
-const isInside = (path: string, folder: string): boolean => path === folder || path.startsWith(`${folder}/`)
+const isInside = (path: string, folder: string): boolean =>
+  path === folder || path.startsWith(folder.replace(/\/?$/, '/'))

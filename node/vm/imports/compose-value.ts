@@ -58,6 +58,27 @@ export class Value {
     return this.as((text) => text)
   }
 
+  /** Returns this value with a zero byte in place of each variable that has a value, to tell which texts come from one. */
+  masked(): Value {
+    const { document, variables } = this.#scene
+    const get = (name: string): string | undefined => variables.get(name) && '\0'
+    return new Value({ document, variables: { get, unset: new Set() } }, this.#path, this.#raw)
+  }
+
+  /** Whether a text has a part from the shell or from `.env`. */
+  hasVariable(): boolean {
+    return this.masked().text()?.includes('\0') === true
+  }
+
+  /** Returns a map, or a list of NAME=value, as pairs. */
+  pairs(): { name: string; text: string | undefined; item: Value }[] {
+    if (this.kind === 'map') return this.entries().map(([name, item]) => ({ name, text: item.text(), item }))
+    return this.items().map((item) => {
+      const [name = '', text] = (item.text() ?? '').split(/=(.*)/s)
+      return { name, text, item }
+    })
+  }
+
   isOn(): boolean {
     return /^(true|yes|on|y)$/i.test(this.text() ?? '')
   }

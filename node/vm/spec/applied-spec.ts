@@ -22,8 +22,10 @@ type Differing = { readonly key: Key; readonly kind: 'change' | 'drift' | 'confl
 const KEYS = unplaced
   .omit({
     applied: true,
+    bootedFrom: true,
     cloudInit: true,
     name: true,
+    pinnedBy: true,
     pluggedCpus: true,
     pluggedMiB: true,
     removedDisks: true,
@@ -32,7 +34,7 @@ const KEYS = unplaced
   .keyof().options
 const DEFAULTS = unplaced.partial({ name: true, disks: true }).parse({})
 /** The keys whose values the site chooses if the file leaves them out. */
-const CHOSEN: readonly Key[] = ['arch', 'machine', 'cpuModel']
+const CHOSEN: readonly Key[] = ['arch', 'machine', 'cpuModel', 'reserve']
 
 /** Returns a short digest of a value. An empty list or map counts as no value. */
 const short = (value: unknown): string =>
@@ -96,10 +98,11 @@ export function compareSpecs(
   // The site takes `container.system` from the image, so the key is compared only if the file sets it.
   const { system: _system, ...others } = shown.container ?? {}
   const container = shown.container && file.container?.system === undefined ? others : shown.container
-  const nics = shown.nics.map((nic, at) => {
-    const { mac: _mac, ...card } = nic
-    return inheritedMac(shown, file, at) === undefined ? nic : card
-  })
+  const nics = shown.nics.map((nic, at) => ({
+    ...nic,
+    ...(inheritedMac(shown, file, at) !== undefined && { mac: undefined }),
+    ...(file.nics[at]?.byPermission === undefined && { byPermission: undefined }),
+  }))
   const uuid = file.uuid === undefined && shown.applied?.['uuid'] === undefined ? undefined : shown.uuid
   const live = { ...shown, container, machine: shown.machine ?? 1, nics, uuid }
   const applied = appliedOf(file, site)

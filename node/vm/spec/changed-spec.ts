@@ -15,14 +15,15 @@ import { whyNotChanged } from '../hardware.ts'
 import { keepingKernel } from '../kernel-disc.ts'
 import { isSmallVm } from '../runtimes.ts'
 import { isMap } from '../../base/plain-data.ts'
+import { WITHHELD } from '../user-data/withheld-user-data.ts'
 
 export type Changes = Readonly<Record<string, unknown>>
 
-/**
- * The keys that a patch of a VM's spec must not contain. `cloudInit` is among them because cloud-init reads its user
- * data only at the first boot.
- */
+/** The keys of a spec that are neither hardware nor settings. */
 const KEPT = ['version', 'cloudInit']
+
+/** The settings that belong to a service's image, so that the restore of a stack takes them back too. */
+const OF_SERVICE = ['health', 'readyWhen', 'services']
 
 /**
  * The keys whose values cannot change, because the VM's disks are made for them. Other `settings` might name another
@@ -55,6 +56,9 @@ export const AT_ONCE: ReadonlySet<string> = new Set([
   'freeze',
   'tags',
   'services',
+  'readyWhen',
+  'reserve',
+  'stack',
 ])
 
 /**
@@ -62,8 +66,13 @@ export const AT_ONCE: ReadonlySet<string> = new Set([
  * written, and changed-disks.ts completes them.
  */
 export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
-  const kept = KEPT.find((key) => Object.hasOwn(changes, key))
-  if (kept !== undefined) return unchangeable(kept)
+  if (Object.hasOwn(changes, 'version')) return unchangeable('version')
+  if (Object.hasOwn(changes, 'cloudInit') && !leavesSeed(changes['cloudInit']))
+    return failed({
+      code: 'USAGE',
+      why: 'cloudInit of an existing VM cannot be changed in its spec',
+      next: `godwit vm set ${spec.name} --user-data FILE`,
+    })
   if (Object.hasOwn(changes, 'removedDisks'))
     return failed({ code: 'USAGE', why: 'removedDisks follows from disks, and cannot be set' })
   const before = { ...spec } as Record<string, unknown>
@@ -73,6 +82,10 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   if (['machine', 'memory', 'memoryMiB'].some((key) => Object.hasOwn(changes, key)))
     delete before['pluggedMiB']
   if (['machine', 'cpus'].some((key) => Object.hasOwn(changes, key))) delete before['pluggedCpus']
+  if (Object.hasOwn(changes, 'cpus')) delete before['cpuLimit']
+  if (['memory', 'memoryMiB'].some((key) => Object.hasOwn(changes, key))) delete before['memoryLimit']
+  if (changes['devices'] === null && spec.container?.devices)
+    before['container'] = merge(spec.container, { devices: null })
   // A size that is patched under its alias loses its stored key, because a spec with both names would be refused.
   for (const [alias, key] of Object.entries(SPEC_ALIASES))
     if (Object.hasOwn(changes, alias)) delete before[key]
@@ -107,12 +120,21 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   )
 }
 
+/** Whether a patch of `cloudInit` has only the keys that accompany new user data, which the VM's host keeps. */
+function leavesSeed(patch: unknown): boolean {
+  if (!isMap(patch)) return false
+  const { revokedKeys: _keys, run: _run, userData = WITHHELD, ...others } = patch
+  return userData === WITHHELD && Object.keys(others).length === 0
+}
+
 /** Returns the keys that differ, grouped by when the change reaches the guest. */
 export function changedKeys(before: VmSpec, after: VmSpec): { atOnce: string[]; atNextStart: string[] } {
   const keys = new Set([...Object.keys(before), ...Object.keys(after)]) as Set<keyof VmSpec>
   keys.delete('removedDisks')
   keys.delete('pluggedMiB')
   keys.delete('pluggedCpus')
+  keys.delete('bootedFrom')
+  keys.delete('pinnedBy')
   const changed = [...keys].filter((key) => JSON.stringify(before[key]) !== JSON.stringify(after[key]))
   const isAtOnce = (key: string): boolean =>
     AT_ONCE.has(key) || (key === 'nics' && areSameCards(before.nics, after.nics))
@@ -131,7 +153,10 @@ export function areSameCards(one: VmSpec['nics'], other: VmSpec['nics']): boolea
  */
 export function asRunning(present: VmSpec, started: VmSpec): VmSpec {
   const isHardware = ([key]: [string, unknown]): boolean => !AT_ONCE.has(key) && !KEPT.includes(key)
-  const others = Object.entries(present).filter((entry) => !isHardware(entry))
+  // The seed of cloud-init is a disk, which a guest that started without user data does not have.
+  const isLacking = ([key]: [string, unknown]): boolean =>
+    key === 'cloudInit' && started.cloudInit === undefined
+  const others = Object.entries(present).filter((entry) => !isHardware(entry) && !isLacking(entry))
   return Object.fromEntries([...others, ...Object.entries(started).filter(isHardware)]) as VmSpec
 }
 
@@ -139,11 +164,18 @@ export function asRunning(present: VmSpec, started: VmSpec): VmSpec {
  * Returns the spec of a VM that is restored to an earlier state: the disks and hardware of that time, and the present
  * values of all other keys.
  */
-export function restoredSpec(present: VmSpec, earlier: VmSpec): VmSpec {
-  // The present `devices` stay, because the earlier devices may belong to another VM or be on another host.
-  const stays = (key: string): boolean => AT_ONCE.has(key) || key === 'devices'
+export function restoredSpec(
+  present: VmSpec,
+  earlier: VmSpec,
+  isOfStack = present.stack !== undefined,
+): VmSpec {
+  // The present `devices` and `mounts` stay, because the earlier ones may belong to another VM or be on another host.
+  const stays = (key: string): boolean =>
+    (AT_ONCE.has(key) && !(isOfStack && OF_SERVICE.includes(key))) || key === 'devices' || key === 'mounts'
   const kept = Object.entries(present).filter(([key]) => stays(key))
   const restored = Object.fromEntries([...Object.entries(earlier).filter(([key]) => !stays(key)), ...kept])
+  if (present.pinnedBy)
+    restored['pinnedBy'] = [...new Set([...present.pinnedBy, ...(earlier.pinnedBy ?? [])])]
   // A point lacks the kernel if it was made while the change to `isolation: vm` waited for the next start.
   return isSmallVm(earlier) ? keepingKernel(present, restored as VmSpec) : (restored as VmSpec)
 }

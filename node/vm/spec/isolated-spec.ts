@@ -27,7 +27,11 @@ const SPEC: Table<VmSpec> = {
   name: 'kept',
   machine: 'kept',
   cpus: 'kept',
+  cpuLimit: 'kept',
   cpuModel: 'kept',
+  memoryLimit: 'kept',
+  reserve: 'kept',
+  bootedFrom: 'kept',
   memoryMiB: 'kept',
   pluggedMiB: 'kept',
   pluggedCpus: 'kept',
@@ -63,6 +67,8 @@ const SPEC: Table<VmSpec> = {
   tags: 'dropped',
   services: 'dropped',
   devices: 'dropped',
+  mounts: 'dropped',
+  pinnedBy: 'dropped',
   cloudInit: 'dropped',
   settings: 'dropped',
   dependsOn: () => [],
@@ -73,6 +79,8 @@ const SPEC: Table<VmSpec> = {
   failover: () => 'manual',
   autostart: () => false,
   health: 'dropped',
+  readyWhen: 'dropped',
+  stack: 'dropped',
   uuid: 'dropped',
   barred: 'dropped',
   deletionLock: 'dropped',
@@ -109,6 +117,28 @@ const CONTAINER: Table<Container> = {
   workdir: 'kept',
   system: 'kept',
   mounts: (mounts) => mounts.flatMap(isolatedMount),
+  init: 'kept',
+  tty: 'kept',
+  restart: 'kept',
+  stopSignal: 'kept',
+  stopSeconds: 'kept',
+  // The clone has no health checks, for which a sidecar could wait.
+  after: (all) => all.map((each) => (each.until === 'healthy' ? { ...each, until: 'started' } : each)),
+  addCapabilities: 'kept',
+  dropCapabilities: 'kept',
+  noNewPrivileges: 'kept',
+  readOnly: 'kept',
+  ulimits: 'kept',
+  groups: 'kept',
+  shmMiB: 'kept',
+  hostname: 'kept',
+  localTime: 'kept',
+  devices: 'dropped',
+  // The following keys concern NICs, of which the clone has none.
+  sysctls: 'dropped',
+  hosts: 'dropped',
+  nameServers: 'dropped',
+  searchDomains: 'dropped',
 }
 
 const MOUNT: Table<Mount> = {
@@ -134,7 +164,7 @@ export function isolatedSpec(spec: VmSpec, name: string): VmSpec {
  * there. A `subpath` whose name has an extension is probably a file, over which no folder can be mounted. The container
  * then sees what its image has.
  */
-function isolatedMount(mount: Mount): Mount[] {
+export function isolatedMount(mount: Mount): Mount[] {
   const own = filtered(mount, MOUNT)
   if (mount.folder === undefined) return [own]
   return /\.[^/]+$/.test(mount.subpath ?? '') ? [] : [{ path: own.path, tmpfs: true }]

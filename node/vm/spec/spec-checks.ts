@@ -10,19 +10,31 @@ import { checkHardware, withImpliedFirmware } from '../hardware.ts'
 import { checkRuntime, withChangesDisk } from '../containers/container-spec.ts'
 import { checkProgram } from './program-spec.ts'
 import { type NewSpec, storedSpec, unplaced } from './spec.ts'
-import { QEMU } from '../runtimes.ts'
+import { QEMU, sharesKernel } from '../runtimes.ts'
+import { withStoredLimits } from '../containers/container-limits.ts'
+import { isMap } from '../../base/plain-data.ts'
+
+/** Converts the short forms of a written spec to the keys that are stored. */
+export function withStoredKeys(written: Readonly<Record<string, unknown>>): object {
+  const { devices, ...rest } = written
+  const { container = {} } = rest
+  const isShared = sharesKernel(written) && Array.isArray(devices) && devices.length > 0 && isMap(container)
+  return withImpliedFirmware(
+    withStoredLimits(isShared ? { ...rest, container: { ...container, devices } } : written),
+  )
+}
 
 const crossChecks = (spec: NewSpec, context: z.RefinementCtx): void =>
   crossCheck(spec, (path, message) => context.addIssue({ code: 'custom', path, message }))
 
 /** The schema for the spec of an existing VM, as an operator writes it. */
-export const vmSpec = withSizeAlias('memory', storedSpec.superRefine(crossChecks), withImpliedFirmware)
+export const vmSpec = withSizeAlias('memory', storedSpec.superRefine(crossChecks), withStoredKeys)
 
 /** The schema for the spec of a new VM. */
 export const newSpec = withSizeAlias(
   'memory',
   unplaced.overwrite(withChangesDisk).superRefine(crossChecks),
-  withImpliedFirmware,
+  withStoredKeys,
 )
 
 /** The most CD-ROM drives of a VM, which is the number of ports of q35's SATA controller. */

@@ -6,11 +6,13 @@ import {
   IMAGE_BYTES_MAX,
   NAME_LENGTH_MAX,
   NAME_SERVERS_MAX,
+  NIC_RULES_MAX,
 } from '../../../protocols/limits.ts'
 import { interfaceName } from '../../base/config/interface-name.ts'
 import { parseForward } from '../forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
-import { MOUNTS_MAX, pathInside, shortName, subpath } from './spec-container.ts'
+import { MOUNTS_MAX, pathInside, shortName, subpath, word } from './spec-container.ts'
+import { GUEST, hasRules, isOnLink, readNicRule } from '../nic-rules.ts'
 import { areTrunks } from '../vlans.ts'
 import { BUSES, CARD_MODELS } from './spec-options.ts'
 
@@ -101,11 +103,36 @@ const ipAddress = z.union([z.ipv4(), z.ipv6()], 'must be an IP address, without 
 /** Whether an address that the schema has already accepted is IPv6. */
 export const isIpv6 = (address: string): boolean => address.includes(':')
 
+const ruleEnd = z.union(
+  [z.enum(['any', GUEST]), z.ipv4(), z.ipv6(), z.cidrv4(), z.cidrv6()],
+  `must be any, ${GUEST}, an address or a subnet`,
+)
+
+export const nicRule = z
+  .strictObject({
+    action: z.enum(['allow', 'deny']).describe('for a connection that it matches'),
+    from: ruleEnd.optional().describe('an address or a subnet from which connections come; any when absent'),
+    to: ruleEnd.optional().describe('`any`, an address or a subnet, for connections that the guest opens'),
+    port: word.optional().describe('`5432`, `8000-8099` or `53/udp`'),
+    protocol: z.enum(['tcp', 'udp', 'icmp']).optional().describe('when absent, tcp with a port, else all'),
+    icmpType: word.optional().describe('a number, or a name such as `echo-request`'),
+  })
+  .superRefine((rule, context) => {
+    const read = readNicRule(rule)
+    if ('why' in read) context.addIssue({ code: 'custom', message: read.why })
+  })
+
 export const nic = z.strictObject({
   kind: z
-    .enum(['user', 'bridge', 'network'])
+    .enum(['user', 'lan', 'bridge', 'network'])
     .default('user')
-    .describe('user: NAT by QEMU; bridge: a bridge of the host; network: a network that spans sites'),
+    .describe(
+      "user: NAT by QEMU; lan: its host's LAN; bridge: a bridge of the host; network: a network that spans sites",
+    ),
+  byPermission: z
+    .literal(true)
+    .optional()
+    .describe('written for operators of projects: only a host that offers its LAN to the project takes it'),
   model: z
     .enum(CARD_MODELS)
     .optional()
@@ -117,6 +144,7 @@ export const nic = z.strictObject({
     .max(100_000)
     .optional()
     .describe('limit in Mbit/s in each direction, for kind network'),
+  fixedAddress: z.ipv4().optional().describe('its address on the network; any free one when absent'),
   bridge: interfaceName.optional().describe('bridge to join, for kind bridge'),
   vlan: z
     .int()
@@ -167,6 +195,17 @@ export const nic = z.strictObject({
     .max(NAME_SERVERS_MAX)
     .optional()
     .describe('DNS servers, for a fixed address'),
+  rules: z
+    .array(nicRule)
+    .max(NIC_RULES_MAX)
+    .optional()
+    .overwrite((rules) => (rules?.length === 0 ? undefined : rules))
+    .describe('firewall rules, for kinds bridge and lan; the first that matches a connection decides'),
+  default: z
+    .enum(['allow', 'deny'])
+    .optional()
+    .overwrite((action) => (action === 'allow' ? undefined : action))
+    .describe('for a connection to the guest that no rule matches; allow when absent'),
 })
 
 type Refuse = (path: (string | number)[], message: string) => void
@@ -188,11 +227,15 @@ export function checkNic(card: z.infer<typeof nic>, refuse: Refuse): void {
   if (kind !== 'bridge' && bridge !== undefined) refuse(['bridge'], 'only a nic of kind bridge has a bridge')
   if (kind !== 'bridge' && (vlan ?? card.trunks) !== undefined)
     refuse(['vlan'], 'only a nic of kind bridge has a VLAN')
-  if (kind === 'bridge' && forwards !== undefined)
+  if (isOnLink(card) && forwards !== undefined)
     refuse(
       ['forwards'],
-      'only a nic of kind user forwards ports: a guest on a bridge has an address of its own',
+      'only a nic of kind user forwards ports: a guest on a bridge or the LAN has an address of its own',
     )
+  if (hasRules(card) && !isOnLink(card))
+    refuse(['rules'], 'only a nic of kind bridge or lan has rules; a network has `godwit network rule`')
+  if (hasRules(card) && card.trunks !== undefined)
+    refuse(['rules'], 'the tagged frames of trunks cannot be filtered')
   checkNetwork(card, refuse)
   checkAddresses(card, refuse)
   if (mac === undefined) return
@@ -204,7 +247,7 @@ export function checkNic(card: z.infer<typeof nic>, refuse: Refuse): void {
 
 function checkNetwork(card: z.infer<typeof nic>, refuse: Refuse): void {
   if (card.kind !== 'network') {
-    for (const key of ['network', 'rateMbit'] as const)
+    for (const key of ['network', 'rateMbit', 'fixedAddress'] as const)
       if (card[key] !== undefined)
         refuse([key], `only a nic of kind network has ${key}: add \`kind: network\``)
     return
@@ -212,7 +255,8 @@ function checkNetwork(card: z.infer<typeof nic>, refuse: Refuse): void {
   if (card.network === undefined) refuse(['network'], 'a nic of kind network needs the name of a network')
   if (card.forwards !== undefined) refuse(['forwards'], 'on a network, `godwit network publish` opens a port')
   for (const key of ['address', 'address6'] as const)
-    if (card[key] !== undefined) refuse([key], 'the network gives the NIC its address, which never changes')
+    if (card[key] !== undefined)
+      refuse([key], 'the network gives the NIC its address; `fixedAddress` chooses one')
 }
 
 function checkAddresses(card: z.infer<typeof nic>, refuse: Refuse): void {

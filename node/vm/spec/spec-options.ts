@@ -109,6 +109,14 @@ export const SPEC_OPTIONS = {
     summary: 'give it a watchdog device, and restart it when that fires',
     isSwitch: true,
   },
+  readyWhen: {
+    description:
+      'what the VMs that depend on it wait for; that it runs when absent. healthy: its checks pass. done: it has shut down',
+    summary: 'let the VMs that depend on it wait for this',
+    removal: 'let them wait only until it runs',
+    word: 'state',
+    choices: ['healthy', 'done'],
+  },
   expendable: {
     description:
       'true: `status` does not note that it has no copy outside its host. Its protection stays as it is',

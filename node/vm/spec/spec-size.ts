@@ -18,7 +18,7 @@ export function withSizeAlias<A extends keyof typeof SPEC_ALIASES, S extends z.Z
   complete = (given: Record<string, unknown>): object => given,
 ) {
   return z.preprocess<unknown, S, z.input<S> & { [K in A]?: string | number }>((given: unknown, context) => {
-    if (typeof given !== 'object' || given === null) return given
+    if (typeof given !== 'object' || given === null || Array.isArray(given)) return given
     const value = complete(given as Record<string, unknown>)
     if (!Object.hasOwn(value, alias)) return value
     const { [alias]: written, ...rest } = value as Record<string, unknown>

@@ -16,6 +16,7 @@
 import { z } from 'zod'
 import {
   DISKS_MAX,
+  HOST_DEVICES_MAX,
   LABELS_MAX,
   NAME_LENGTH_MAX,
   NETWORK_CONFIG_LENGTH_MAX,
@@ -33,10 +34,13 @@ import { health } from './spec-health.ts'
 import { placement } from './spec-placement.ts'
 import { RESERVED_TAGS } from '../../../protocols/networks.ts'
 import { QEMU } from '../runtimes.ts'
-import { container, shortName } from './spec-container.ts'
+import { container, shortName, vmMount } from './spec-container.ts'
+import { withSizeAlias } from './spec-size.ts'
+import { NO_LIMIT, RESERVED_MIB } from '../containers/container-limits.ts'
 import { settings } from './program-spec.ts'
 
 export const MEMORY_MIB_MIN = 16
+export const REVOKED_KEYS_MAX = 64
 
 export const vmName = plainName
 
@@ -82,7 +86,16 @@ export const storedSpec = z.strictObject({
     .describe(
       'layout of the virtual machine: which devices at which addresses; a new VM gets the newest that all hosts of the site have',
     ),
-  cpus: z.int().min(1).max(256).default(1).describe('virtual CPUs'),
+  cpus: z
+    .int()
+    .min(1)
+    .max(256)
+    .default(1)
+    .describe('virtual CPUs. For a container it is a limit, and may be a fraction or `none`'),
+  cpuLimit: z
+    .union([z.number().min(0.01).max(256), z.literal(NO_LIMIT)], 'a container needs at least 0.01 CPUs')
+    .optional()
+    .describe('written for a `cpus` that is no whole number'),
   cpuModel: cpuModel
     .default(BASE_MODEL)
     .describe(
@@ -93,7 +106,26 @@ export const storedSpec = z.strictObject({
     .min(MEMORY_MIB_MIN)
     .max(16 * 1024 * 1024)
     .default(512)
-    .describe('memory in MiB, or `memory` with a unit'),
+    .describe(
+      'memory in MiB, or `memory` with a unit. For a container it is a limit, and `memory` may be `none`',
+    ),
+  memoryLimit: z.literal(NO_LIMIT).optional().describe('written for `memory: none`'),
+  reserve: withSizeAlias(
+    'memory',
+    z.strictObject({
+      cpus: z.number().min(0).max(256).default(0).describe('CPUs, or a fraction of one'),
+      memoryMiB: z
+        .int()
+        .min(0)
+        .max(16 * 1024 * 1024)
+        .default(RESERVED_MIB)
+        .describe('memory in MiB, or `memory` with a unit'),
+    }),
+  )
+    .optional()
+    .describe(
+      "what placement keeps free for a container on its host's kernel. A new one gets the defaults; all of its limits when absent",
+    ),
   pluggedMiB: z
     .array(z.int().min(1))
     .max(MEMORY_SLOTS)
@@ -109,6 +141,10 @@ export const storedSpec = z.strictObject({
     .describe(
       'written by `vm set --now` from layout 5 on, for saved memory: how many of `cpus` were plugged in while the guest ran',
     ),
+  bootedFrom: z
+    .literal('network')
+    .optional()
+    .describe('written by `vm start --boot network`, for saved memory: the first NIC has a boot ROM'),
   firmware: z
     .enum(['bios', 'uefi'])
     .default('bios')
@@ -152,7 +188,26 @@ export const storedSpec = z.strictObject({
     .refine((names) => new Set(names).size === names.length, 'a device is listed twice')
     .optional()
     .overwrite((names) => (names?.length === 0 ? undefined : names))
-    .describe('USB and PCI devices, by the names that its host has given them'),
+    .describe(
+      "USB and PCI devices and whole disks, by the names that its host has given them. A container's go into `container.devices`",
+    ),
+  mounts: z
+    .array(vmMount)
+    .max(VM_DEVICES_MAX)
+    .refine((all) => new Set(all.map(({ folder }) => folder)).size === all.length, 'a folder is listed twice')
+    .optional()
+    .overwrite((all) => (all?.length === 0 ? undefined : all))
+    .describe('folders of its host that a VM gets through virtiofs'),
+  pinnedBy: z
+    .array(plainName)
+    .max(HOST_DEVICES_MAX)
+    .optional()
+    .describe(
+      'written by the site: those of its devices that are serial sticks or disks, and keep it on its host',
+    ),
+  stack: plainName
+    .optional()
+    .describe('written by `apply`: the project of the Compose file that describes it'),
   tags: z
     .array(
       plainName.refine(
@@ -180,6 +235,22 @@ export const storedSpec = z.strictObject({
         .optional()
         .describe('network configuration; made from the nics when absent'),
       metaData: z.string().max(4_096).optional().describe('part of the spec, which every peer may read'),
+      isClone: z
+        .literal(true)
+        .optional()
+        .describe(
+          'written by `vm copy`: the guest gets a new machine id, and DHCP knows it by its MAC address',
+        ),
+      run: z
+        .int()
+        .min(1)
+        .optional()
+        .describe('written by `vm set --user-data`: cloud-init runs again when this number changes'),
+      revokedKeys: z
+        .array(z.string().regex(/^[\w+/]{16,64}$/))
+        .max(REVOKED_KEYS_MAX)
+        .optional()
+        .describe('written by `vm set --ssh-key`: a part of each key that the guest removes when it boots'),
     })
     .optional()
     .describe('NoCloud seed'),

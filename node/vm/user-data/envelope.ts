@@ -10,6 +10,7 @@
 import {
   createCipheriv,
   createDecipheriv,
+  createHmac,
   createPrivateKey,
   createPublicKey,
   diffieHellman,
@@ -124,6 +125,12 @@ export function whyTooLong(userData: string): string | undefined {
   if (length <= USER_DATA_LENGTH_MAX) return undefined
   return `with its sealed secrets the user data needs ${length} characters, over ${USER_DATA_LENGTH_MAX}`
 }
+
+/** Returns a keyed hash of each value, by which two sides compare secrets without sending them. */
+export const digestsOf = (values: Iterable<readonly [string, string]>, key: string): Record<string, string> =>
+  Object.fromEntries(
+    Array.from(values, ([name, value]) => [name, createHmac('sha256', key).update(value).digest('hex')]),
+  )
 
 export const publicKeyOf = (own: Uint8Array): Buffer =>
   createPublicKey(privateKey(own)).export({ format: 'der', type: 'spki' }).subarray(-KEY_BYTES)

@@ -15,6 +15,13 @@ export function metaDataOf(vm: VmId, { cloudInit, machine = 1, name }: VmSpec): 
   return machine === 1 ? written : withInstanceId(written, vm)
 }
 
+/** Appends the number of a later run of cloud-init to the instance id, so that the guest applies its new user data. */
+export function forRun(metaData: string, run: number | undefined): string {
+  const document = run === undefined ? undefined : parseMap(metaData)
+  document?.set('instance-id', `${String(document.get('instance-id'))}.${run}`)
+  return document === undefined ? metaData : String(document)
+}
+
 /** Whether a fork, or a VM from a backup, has the meta-data that its original VM got from the spec `written`. */
 export function keepsIdentity(twin: Seeded, written: Seeded): boolean {
   const kept = twin.cloudInit?.metaData ?? ''

@@ -48,6 +48,36 @@ export function withSshKeys(
   return { text: `#cloud-config-archive\n${JSON.stringify(parts, undefined, 2)}\n` }
 }
 
+/** Returns the end of each public key in a text. It is enough to find the key in a file of authorized keys. */
+export const keyPartsIn = (text: string): string[] =>
+  Array.from(
+    text.matchAll(
+      /(?:ssh-|ecdsa-sha2-|sk-)[\w@.-]+[ \t]+AAAA[A-Za-z0-9+/]*?([A-Za-z0-9+/]{32})(?![A-Za-z0-9+/])/g,
+    ),
+    ([, part = '']) => part,
+  )
+
+/** Returns user data without the keys that `withSshKeys` adds, which are those of the image's default user. */
+export function withoutSshKeys(userData: string): string | Refused {
+  // This is the archive that `withSshKeys` makes of a script.
+  const script =
+    /^#cloud-config-archive\n\[\n.*"type": "text\/x-shellscript",\s+"content": (".*")\s+\}\n\]\n$/s.exec(
+      userData,
+    )?.[1]
+  if (script !== undefined && userData.includes(`"content": "#cloud-config\\n${KEY}:`))
+    return JSON.parse(script) as string
+  const { [KEY]: own, ...others } = (/^\s*#cloud-config\s/i.test(userData) && valueOf(userData)) || {}
+  const { contents } = documentOf(userData)
+  if (own === undefined || !isMap(contents)) return userData
+  const pair = contents.items.findLast(({ key }) => isScalar(key) && key.value === KEY)
+  const from = pair?.key.range[0] ?? 0
+  const to = (pair?.value ?? pair?.key)?.range[2] ?? from
+  const text = userData.slice(0, from) + userData.slice(to).replace(/^,? */, '')
+  return isDeepStrictEqual(valueOf(text), others)
+    ? text
+    : { why: `the keys cannot be taken out of this cloud-config: use --user-data` }
+}
+
 const quoted = (key: string): string => JSON.stringify(key)
 const listOf = (keys: readonly string[], indent: string): string[] => [
   `${KEY}:`,

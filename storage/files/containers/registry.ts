@@ -58,6 +58,7 @@ export async function pull(
     )
   const top = await inspect(version)
   const digest = version.startsWith('@') ? version.slice(1) : digestOf(top)
+  if (digest === terms.unless) throw new GodwitError({ code: 'NAME_TAKEN', what: 'image', name: source })
   const manifest = await findManifest(
     digest,
     async (each) => (each === digest ? top : inspect(`@${each}`)),

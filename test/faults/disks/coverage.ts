@@ -36,6 +36,7 @@ export const EXCEPTIONS: Readonly<Record<string, readonly Method[]>> = {
     'vm.screen',
     'vm.cp',
     'vm.forward',
+    'vm.set-user-data',
   ],
   'They only decide when to create, change, move, protect or delete a VM, and then do what the steps do.': [
     'fleet.order',

@@ -135,7 +135,7 @@ test('a file makes a spec, and its mistakes have a position', async (t) => {
   t.is((await type(peer, ['vm', 'create', '-f', '-', '--detach'], piped)).exit, 0)
 
   const bad = join(folder, 'bad.yaml')
-  writeFileSync(bad, 'name: web\ncpus: none\ndisks: []\n')
+  writeFileSync(bad, 'name: web\ncpus: many\ndisks: []\n')
   const rows: [argv: string[], said: RegExp][] = [
     [['-f', bad], /bad\.yaml:2:1: cpus: must be a number/],
     [['-f', file, '--memory', '1GiB'], /--file takes the whole spec: write memory into/],
@@ -271,7 +271,7 @@ test('each value of --nic and --label is kept or refused', async (t) => {
     ['--nic bridge=br0,vlan=1,vlan=2', /one VLAN/],
     ['--nic bridge=br0,vlan=1=2', /a VLAN is a number/],
     ['--nic user,mac=52:54:00:00:00:01,mac=52:54:00:00:00:02', /one MAC address/],
-    ['--nic bridge=br0,bridge=br1', /write user, bridge=NAME or/],
+    ['--nic bridge=br0,bridge=br1', /write user, lan, bridge=NAME or/],
     ['--label disk=ssd --label disk=hdd', /disk is given twice/],
   ]
   for (const [flags, why] of refused) {

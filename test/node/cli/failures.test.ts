@@ -166,7 +166,7 @@ const slips: [argv: string[], said: RegExp][] = [
   [['vm', 'create', 'web'], /--image is missing/],
   [
     ['vm', 'create', 'web', '--image', 'x', '--nic', 'tap=0'],
-    /--nic tap=0: write user, bridge=NAME or the name of a network/,
+    /--nic tap=0: write user, lan, bridge=NAME or the name of a network/,
   ],
   [['vm', 'create', 'web', '--image', 'x', '--memory', '2 lots'], /--memory 2 lots: write a size/],
   [['completion', 'tcsh'], /no completion for tcsh; use bash, zsh, fish/],

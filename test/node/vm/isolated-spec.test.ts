@@ -1,6 +1,6 @@
 /** An isolated clone gets nothing that its host or site has under a name. */
 import test from 'ava'
-import { foldersOf } from '../../../node/vm/containers/container-folders.ts'
+import { foldersOf } from '../../../node/vm/host-offers.ts'
 import { copiedSpec } from '../../../node/vm/spec/copied-spec.ts'
 import { changesFor } from '../../../node/vm/disk-slots.ts'
 import { vmSpec } from '../../../node/vm/spec/spec-checks.ts'
@@ -70,6 +70,6 @@ test('a forged point starts no workload of a driver program', (t) => {
   t.throws(() => isolated({ runtime: 'podman' }), { message: /podman cannot be isolated/ })
 })
 
-test('an ordinary clone keeps its folders', (t) => {
-  t.deepEqual(foldersOf(copiedSpec(storedSpec.parse({ name: 'app', ...STACK }), 'clone', false)), ['office'])
+test('an ordinary clone gets no folder', (t) => {
+  t.deepEqual(foldersOf(copiedSpec(storedSpec.parse({ name: 'app', ...STACK }), 'clone', false)), [])
 })

@@ -12,6 +12,8 @@ const NICS: VmSpec['nics'] = [
   { kind: 'user' },
   { kind: 'user', forwards: ['8022:22', '127.0.0.1:53:53/udp'] },
   { kind: 'network', network: 'user', rateMbit: 0.5, model: 'e1000e', mac: '02:00:00:00:00:01' },
+  { kind: 'network', network: 'shop', fixedAddress: '10.77.0.9' },
+  { kind: 'lan', address: '192.0.2.9/24' },
   { kind: 'bridge', bridge: 'br0', address: '2001:db8::9/64', gateway: '2001:db8::1' },
   {
     kind: 'bridge',
@@ -27,7 +29,12 @@ const NICS: VmSpec['nics'] = [
 ]
 
 test('--nic reads back every key of a NIC from its text', (t) => {
-  t.deepEqual([...new Set(NICS.flatMap(Object.keys))].toSorted(), Object.keys(nicSchema.shape).toSorted())
+  // The site writes the first of these keys, and `vm rule` the others.
+  const others = ['byPermission', 'rules', 'default']
+  t.deepEqual(
+    [...new Set([...NICS.flatMap(Object.keys), ...others])].toSorted(),
+    Object.keys(nicSchema.shape).toSorted(),
+  )
   for (const nic of NICS) t.deepEqual(nicOf(nicText(nic)), nic)
 })
 

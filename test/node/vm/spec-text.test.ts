@@ -245,7 +245,11 @@ const faults: [what: string, text: string | Uint8Array, fault: Fault][] = [
   ['a space from a web page', `${base}cpus:\u00a02\n`, at(3, 6, 'yaml', /^a no-break space/)],
   ['a newer version', `${base}version: 2\n`, at(3, 1, 'version', 'must be 1')],
   ['text for a number', `${base}cpus: two\n`, at(3, 1, 'cpus', 'must be a number, not text')],
-  ['half a CPU', `${base}cpus: 1.5\n`, at(3, 1, 'cpus', 'must be a whole number, not the number 1.5')],
+  [
+    'half a CPU',
+    `${base}cpus: 1.5\n`,
+    at(3, 1, 'cpus', "a VM has whole CPUs; only a container on its host's kernel can have 1.5"),
+  ],
   ['nothing for text', `${base}labels: {rack: }\n`, at(3, 10, 'labels.rack', 'must be text, not nothing')],
   [
     'a label with a blank',

@@ -9,14 +9,19 @@ const KINDS = ['vm', 'network', 'policy', 'project', 'fleet'] as const
 const FILES: readonly OptionRow[] = [
   {
     flags: '-f, --file <path>',
-    summary: 'a file in YAML or JSON, or a folder of them; - reads standard input',
+    summary: 'a file in YAML or JSON, a Compose file, or a folder of them; - reads standard input',
     repeat: true,
     file: 'read',
   },
-  { flags: '--prune', summary: "stop a fleet's VMs at sites that have left its table; nothing is deleted" },
+  {
+    flags: '--prune',
+    summary:
+      "stop a fleet's VMs at sites that have left its table, and delete the containers that have left a Compose file; volumes stay",
+  },
   {
     flags: '--overwrite',
-    summary: "take the file's values also where a VM outside a fleet was changed by hand",
+    summary:
+      "take the file's values also where a VM outside a fleet was changed by hand, and let a stack take over containers of its names",
   },
   {
     flags: '--republish',
@@ -30,7 +35,8 @@ export const FILE_COMMANDS: readonly Command[] = [
     name: 'diff',
     group: 'Roll out from files',
     summary: 'Show what apply would change, and what was changed by hand',
-    about: 'It changes nothing, and reads no secret.',
+    about:
+      'It changes nothing. It reads no secret but those of a Compose file, which it compares by keyed hashes.',
     options: [
       ...FILES,
       { flags: '--detailed-exitcode', summary: 'exit with 20 if there are changes or drift' },
@@ -45,15 +51,16 @@ export const FILE_COMMANDS: readonly Command[] = [
   {
     name: 'apply',
     group: 'Roll out from files',
-    summary: 'Create and change VMs, networks, policies, projects and fleets from files',
+    summary: 'Create and change VMs, networks, policies, projects, fleets and Compose stacks from files',
     about:
-      'All files are checked before anything changes. It deletes no VM and no disk, and keeps what was changed by hand at a VM.',
+      'All files are checked before anything changes. It deletes no disk, and keeps what was changed by hand at a VM outside a stack.',
     options: [
       ...FILES,
       {
         flags: '--check-index <index>',
         summary: 'refuse if the mesh has changed since the diff that printed it',
       },
+      { flags: '--pull', summary: 'fetch newer images for the tags in a Compose file' },
       { flags: '--wait', summary: 'wait until the rollouts of the fleets have ended' },
       { flags: '--detach', summary: 'return without waiting until new VMs run' },
       { flags: '--no-start', summary: 'leave new VMs off, so that `vm cp` can fill them first' },
@@ -64,6 +71,7 @@ export const FILE_COMMANDS: readonly Command[] = [
     },
     examples: [
       ['apply -f shops', 'all files of a folder'],
+      ['apply -f compose.yaml --pull', 'run a stack, with the newest images of its tags'],
       ['apply -f shops --prune', 'after rows were removed from a table'],
     ],
     ending: OWN,

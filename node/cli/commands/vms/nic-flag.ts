@@ -11,15 +11,17 @@ const KEYS = ['mac', 'vlan', 'trunks', 'address', 'gateway', 'dns', 'rate', 'mod
 
 export function nicOf(text: string): Nic {
   const refuse = (why: string): never => usage(`--nic ${text}: ${why}`)
-  const [kind = '', ...rest] = text.split(',')
+  const [kind = '', ...rest] = text.replace(/^host=(?=lan(,|$))/, '').split(',')
   const bridge = /^bridge=(.+)$/.exec(kind)?.[1]
-  const network = ['user', 'bridge'].includes(kind) ? undefined : /^(?:network=)?([^=]+)$/.exec(kind)?.[1]
+  const network = ['user', 'lan', 'bridge'].includes(kind)
+    ? undefined
+    : /^(?:network=)?([^=]+)$/.exec(kind)?.[1]
   const pairs = rest.map((each) => /^([^=]+)=(.+)$/.exec(each)?.slice(1) ?? [])
   if (
-    (kind !== 'user' && (bridge ?? network) === undefined) ||
+    (kind !== 'user' && kind !== 'lan' && (bridge ?? network) === undefined) ||
     pairs.some(([key = '']) => !KEYS.includes(key))
   )
-    refuse(`write user, bridge=NAME or the name of a network, then ${KEYS.join(', ')} as ,KEY=VALUE`)
+    refuse(`write user, lan, bridge=NAME or the name of a network, then ${KEYS.join(', ')} as ,KEY=VALUE`)
   const values = (name: string): string[] => [
     ...new Set(pairs.flatMap(([key, value = '']) => (key === name ? [value] : []))),
   ]
@@ -53,12 +55,17 @@ export function nicOf(text: string): Nic {
     // A single address of either family goes into `address`.
     ...(address === undefined
       ? { address: address6, gateway: gateway6 }
-      : { address, gateway, address6, gateway6 }),
+      : {
+          [network === undefined || address.includes('/') ? 'address' : 'fixedAddress']: address,
+          gateway,
+          address6,
+          gateway6,
+        }),
     nameServers: nameServers.length === 0 ? undefined : nameServers,
     forwards: forwards.length === 0 ? undefined : forwards,
   }
   return {
-    kind: network !== undefined ? 'network' : bridge === undefined ? 'user' : 'bridge',
+    kind: network !== undefined ? 'network' : bridge === undefined ? kind : 'bridge',
     ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
   }
 }

@@ -6,7 +6,7 @@ import type { Session } from '../../session.ts'
 import { readText } from '../../input/text-input.ts'
 import { CONTAINER_FLAGS, containerOf } from './container-flags.ts'
 import { commonKeys, create, VM_CREATED, vmCreate } from './vm-create.ts'
-import { nicsOf, withForwards } from './vm-flags.ts'
+import { MACHINE_FLAGS, nicsOf, reserveOf, withForwards } from './vm-flags.ts'
 import { volumeOf } from './volume-flag.ts'
 
 /**
@@ -35,6 +35,8 @@ export const RUN: Command = {
       complete: 'image',
     },
     ...CONTAINER_FLAGS,
+    MACHINE_FLAGS.reserveMemory,
+    MACHINE_FLAGS.reserveCpus,
     {
       flags: '--env-file <file>',
       summary: 'lines of NAME=value, which only its host keeps: for passwords',
@@ -75,6 +77,7 @@ async function specOf(session: Session): Promise<object> {
     ...(await commonKeys(session, withForwards(cards, session.list('forward')))),
     name,
     runtime: CONTAINER,
+    reserve: await reserveOf(session),
     container: containerOf(session, session.names),
     cloudInit: await privateVariables(session),
     disks: [{ image }, ...(size === undefined ? [] : [{ size }]), ...session.list('volume').map(volumeOf)],

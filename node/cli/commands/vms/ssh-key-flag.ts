@@ -5,7 +5,7 @@ import { readText } from '../../input/text-input.ts'
 import type { Session } from '../../session.ts'
 
 export async function typedKeys(session: Session): Promise<string[]> {
-  const files = session.list('sshKey')
+  const files = session.list('sshKey').filter(Boolean)
   if (files.length === 0) return []
   const { keysIn } = await import('../../../vm/user-data/ssh-keys.ts')
   return files.flatMap((file) => {

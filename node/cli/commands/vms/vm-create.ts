@@ -15,6 +15,7 @@ import type { Session } from '../../session.ts'
 import { untilRunning } from '../../waits/start.ts'
 import { readBytes } from '../../input/text-input.ts'
 import {
+  checkLanName,
   checkSizes,
   cpusOf,
   labelsOf,
@@ -43,6 +44,7 @@ import { typedKeys, withKeys } from './ssh-key-flag.ts'
 import { EARLY, earlyOf, hintAtEarly } from './early-flag.ts'
 import { withIsoImages } from '../../iso-files.ts'
 import { hostOf } from '../../columns/column.ts'
+import { FOLDER_FLAG, foldersIn } from './container-flags.ts'
 
 /** How long the command waits for the host to report the addresses of forwarded ports. */
 const ADDRESSES_MS = 4_000
@@ -98,6 +100,7 @@ export const vmCreate: Command = {
       complete: 'image',
     },
     VOLUME_FLAG,
+    FOLDER_FLAG,
     BUS_FLAG,
     ...OPTION_FLAGS,
     SETTING_FLAG,
@@ -154,10 +157,7 @@ export const vmCreate: Command = {
   ],
   examples: [
     ['vm create web --image debian:13', 'from the catalog, with a network and a login for `vm ssh web`'],
-    [
-      'vm create web --image debian:13 --nic bridge=br0',
-      'on the LAN, if /etc/qemu/bridge.conf has `allow br0`',
-    ],
+    ['vm create web --image debian:13 --nic lan', 'on the LAN of its host'],
     ['vm create web --image debian:13 --memory 2GiB --cpus 2', 'from flags'],
     ['vm create web --image debian:13 --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
     ['vm create web --image debian:13 --host crane', 'on this host'],
@@ -334,6 +334,7 @@ const SPEC_FLAGS = [
   'cdrom',
   'bus',
   'volume',
+  'folder',
   'memory',
   'cpus',
   'nic',
@@ -435,6 +436,7 @@ async function fromFlags(session: Session): Promise<object> {
     cpuModel: session.text('cpuModel'),
     firmware: session.text('firmware'),
     settings: settingsOf(session),
+    mounts: foldersIn(session),
     cloudInit: userData === undefined ? undefined : { userData },
     disks: withBuses<object>(session, [
       ...images.map((image, at) => ({ image, size: sizes[at] })),
@@ -448,6 +450,7 @@ async function fromFlags(session: Session): Promise<object> {
 /** Builds the spec keys for the flags that `vm create` and `run` share. */
 export async function commonKeys(session: Session, nics: readonly Nic[]): Promise<object> {
   await checkSizes(session)
+  await checkLanName(session)
   return {
     memory: session.text('memory'),
     cpus: cpusOf(session),

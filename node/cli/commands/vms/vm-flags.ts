@@ -6,14 +6,31 @@ import { userDataFor } from '../../../vm/user-data/user-data-format.ts'
 import type { OptionRow } from '../../command.ts'
 import { usage } from '../../failures.ts'
 import type { Session } from '../../session.ts'
-import { readBytes, textOf } from '../../input/text-input.ts'
+import { readFileOrStdin, textOf } from '../../input/text-input.ts'
 import { type Nic, nicOf } from './nic-flag.ts'
 import { flagOf } from '../../../base/config/config-keys.ts'
 
+/** The flag value for no limit, no NICs or no forwards, as in `--nic none`. */
+export const NONE = 'none'
+
 /** Hardware flags that `vm create` and `vm set` share. */
 export const MACHINE_FLAGS = {
-  memory: { flags: '--memory <size>', summary: 'memory of the guest: 512MiB, 2GiB' },
-  cpus: { flags: '--cpus <count>', summary: 'number of virtual CPUs' },
+  memory: {
+    flags: '--memory <size>',
+    summary: 'memory of the guest: 512MiB, 2GiB; for a container a limit, or none',
+  },
+  reserveMemory: {
+    flags: '--reserve-memory <size>',
+    summary: 'memory that is kept free for a container; 64MiB for a new one',
+  },
+  reserveCpus: {
+    flags: '--reserve-cpus <count>',
+    summary: 'CPUs that are kept free for a container; 0 for a new one',
+  },
+  cpus: {
+    flags: '--cpus <count>',
+    summary: 'number of virtual CPUs; for a container a limit, such as 0.5, or none',
+  },
   cpuModel: {
     flags: '--cpu-model <model>',
     summary: 'x86-64-v2-aes, x86-64-v3, x86-64-v4, host, or another CPU model of QEMU',
@@ -21,7 +38,7 @@ export const MACHINE_FLAGS = {
   nic: {
     flags: '--nic <nic>',
     summary:
-      'network interface (NIC): user, optionally with ,forward=8022:22; the name of a network, optionally with ,rate=10Mbit; or bridge=NAME, optionally with ,vlan=10 ,trunks=20-29 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6; each kind takes ,model=e1000e',
+      'network interface (NIC): user, optionally with ,forward=8022:22; the name of a network, optionally with ,rate=10Mbit ,address=10.77.0.5; bridge=NAME, optionally with ,vlan=10 ,trunks=20-29; or lan. The last two take ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6; each kind takes ,model=e1000e',
     repeat: true,
   },
   forward: {
@@ -35,7 +52,7 @@ export const MACHINE_FLAGS = {
 export const NAME_FLAGS: readonly OptionRow[] = [
   {
     flags: '--device <name>',
-    summary: "its USB and PCI devices, as `device list` names them; '' for none",
+    summary: "its devices, as `device list` names them; '' for none",
     repeat: true,
   },
   { flags: '--tag <name>', summary: "its tags, for the rules of networks; '' for none", repeat: true },
@@ -101,10 +118,24 @@ export async function machineOf(session: Session): Promise<number | undefined> {
   return (await session.get('host.abilities')).latest
 }
 
-export function cpusOf(session: Session): number | undefined {
-  const cpus = session.text('cpus')
-  if (cpus !== undefined && !/^\d{1,9}$/.test(cpus)) usage(`--cpus ${cpus}: write a number`)
-  return cpus === undefined ? undefined : Number(cpus)
+export function cpusOf(session: Session, flag = 'cpus'): number | string | undefined {
+  const cpus = session.text(flag)
+  if (cpus === undefined || (cpus === NONE && flag === 'cpus')) return cpus
+  return /^(\d{1,9}|\d{0,9}\.\d{1,3})$/.test(cpus)
+    ? Number(cpus)
+    : usage(`--${flagOf(flag)} ${cpus}: write a number`)
+}
+
+/** Returns the spec key `reserve`, or a merge patch for it. */
+export async function reserveOf(session: Session): Promise<object | undefined> {
+  const size = session.text('reserveMemory')
+  const cpus = cpusOf(session, 'reserveCpus')
+  if ((size ?? cpus) === undefined) return undefined
+  const { parseSize } = await import('../../../vm/spec/spec-size.ts')
+  return {
+    cpus,
+    memoryMiB: size && (parseSize(size) ?? usage(`--reserve-memory ${size}: write a size, such as 256MiB`)),
+  }
 }
 
 /**
@@ -115,8 +146,17 @@ export async function checkSizes(session: Session): Promise<void> {
   const { parseSize } = await import('../../../vm/spec/spec-size.ts')
   for (const flag of ['memory', 'disk', 'diskSize'])
     for (const size of [session.text(flag) ?? session.list(flag)].flat())
-      if (parseSize(size) === undefined)
+      if (parseSize(size) === undefined && !(flag === 'memory' && size === NONE))
         usage(`--${flagOf(flag)} ${size}: write a size, such as 512MiB or 2GiB`)
+}
+
+/** Refuses `--nic lan` where it could mean a network too, because a guest must not be put on the LAN by mistake. */
+export async function checkLanName(session: Session): Promise<void> {
+  if (!session.list('nic').some((text) => /^lan(,|$)/.test(text))) return
+  if ((await session.get('network.list').catch(() => [])).some(({ name }) => name === 'lan'))
+    usage(
+      "this mesh has a network named lan: write --nic network=lan for it, or --nic host=lan for the host's LAN",
+    )
 }
 
 /** Parses the --nic flags, or returns undefined if there are none. */
@@ -175,7 +215,7 @@ export async function userDataOf(session: Session): Promise<string | undefined> 
   if (checked !== undefined && raw !== undefined) usage('give --user-data or --raw-user-data, not both')
   const file = checked ?? raw
   if (file === undefined) return undefined
-  const text = textOf(unpacked(readBytes(session.io, file), file), file)
+  const text = textOf(unpacked(Buffer.from(await readFileOrStdin(session.io, file)), file), file)
   if (raw !== undefined) return text
   const read = userDataFor(text)
   if ('why' in read) return usage(`${file}: ${read.why}`)

@@ -10,7 +10,10 @@ import type { Session } from '../../session.ts'
 import { boundTo, retryOnConflict } from '../../spec-change.ts'
 import { VM, VMS } from '../arguments.ts'
 import {
+  checkLanName,
   cpusOf,
+  NONE,
+  reserveOf,
   labelsOf,
   MACHINE_FLAGS,
   machineOf,
@@ -29,16 +32,14 @@ import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import type { Nic } from './nic-flag.ts'
 import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 import { enqueueChanges, lastSeen, QUEUE_FLAGS, queueFor } from '../../queue.ts'
-import { CONTAINER_FLAGS, containerOf, SIDECAR_FLAG } from './container-flags.ts'
+import { CONTAINER_FLAGS, containerOf, FOLDER_FLAG, foldersIn, SIDECAR_FLAG } from './container-flags.ts'
 import { failureOf, GodwitError } from '../../../../protocols/errors.ts'
 import { withIsoImages } from '../../iso-files.ts'
 import { mayDestroy } from '../../../rpc/exact-names.ts'
 import { confirmedChanges } from '../../losses.ts'
 import { changesText } from '../../output/changes-text.ts'
 
-const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
-/** The flag value that removes all NICs or forwards of a VM, as in `--nic none`. */
-const NONE = 'none'
+const { cpuModel, cpus, forward, machine, memory, nic, reserveCpus, reserveMemory } = MACHINE_FLAGS
 
 export const VM_CHANGED = instead<Answer<'vm.set'>>((answer, { values }) => changesText(answer, values))
 
@@ -59,6 +60,8 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
     options: [
       memory,
       cpus,
+      reserveMemory,
+      reserveCpus,
       cpuModel,
       machine,
       { ...nic, summary: `${nic.summary}; replaces all NICs, and \`none\` removes them` },
@@ -69,6 +72,20 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       },
       ...DISK_FLAGS,
       ...CONTAINER_FLAGS,
+      FOLDER_FLAG,
+      {
+        flags: '--ssh-key <file>',
+        summary:
+          "public keys that replace those in its user data; the guest removes the others at its next start, and '' removes all",
+        repeat: true,
+        file: 'read',
+      },
+      {
+        flags: '--user-data <file>',
+        summary:
+          'new user data, with which cloud-init runs again at the next start; for a container, lines of NAME=value',
+        file: 'read',
+      },
       SIDECAR_FLAG,
       { flags: '--unset-env <name>', summary: 'variable that a container loses', repeat: true },
       ...OPTION_FLAGS,
@@ -151,8 +168,16 @@ async function setOnce(session: Session, waiting?: Awaited<ReturnType<typeof que
   await checkDigest(session, read)
   const nics = await cardsOf(session, read)
   const sidecar = session.text('sidecar')
-  const { container, sidecars } = session.list('folder').length > 0 ? (await read()).spec : {}
-  const keys = containerOf(session, [], (sidecar === undefined ? container : sidecars?.[sidecar])?.mounts)
+  const { container, runtime, sidecars } = session.list('folder').length > 0 ? (await read()).spec : {}
+  const mounts =
+    runtime === undefined ? null : (sidecar === undefined ? container : sidecars?.[sidecar])?.mounts
+  const keys = containerOf(session, [], mounts)
+  const isSeedChanged = session.list('sshKey').length > 0 || session.text('userData') !== undefined
+  if (isSeedChanged && (waiting !== undefined || session.has('now')))
+    usage('new user data takes neither --queue nor --now')
+  const seed = isSeedChanged
+    ? await (await import('./user-data-change.ts')).changeOfUserData(session, await read())
+    : undefined
   const changes = Object.fromEntries(
     Object.entries({
       name: session.text('name'),
@@ -160,6 +185,9 @@ async function setOnce(session: Session, waiting?: Awaited<ReturnType<typeof que
       cpus: cpusOf(session),
       cpuModel: session.text('cpuModel'),
       memory: session.text('memory'),
+      reserve: await reserveOf(session),
+      mounts: mounts === null ? foldersIn(session) : undefined,
+      cloudInit: seed?.cloudInit,
       ...optionsOf(session),
       autostart: session.values['autostart'],
       policy: session.text('policy'),
@@ -191,7 +219,9 @@ async function setOnce(session: Session, waiting?: Awaited<ReturnType<typeof que
     !(await confirmedChanges(session, name, await read(), params.changes))
   )
     return 1
-  return waiting === undefined ? sendChanges(session, params) : enqueueChanges(session, waiting, params)
+  return waiting === undefined
+    ? sendChanges(session, params, seed?.userData)
+    : enqueueChanges(session, waiting, params)
 }
 
 /** Refuses a change that was prepared from an older spec. The request is then bound to the spec that was read here. */
@@ -209,10 +239,12 @@ async function checkDigest(session: Session, read: Read): Promise<void> {
 /**
  * Sends changes of a spec to the peer, and prints when they take effect. Images that only other sites have are
  * downloaded first.
+ * @param userData New user data. It is stored after the change of the spec, which has to know the keys that it revokes.
  */
 export async function sendChanges(
   session: Session,
   params: { readonly name: string; readonly changes: object; readonly ifDigest?: string },
+  userData?: string,
 ): Promise<number> {
   const dryRun = session.has('dryRun')
   const isAtOnce = session.has('now') || session.has('eject')
@@ -228,6 +260,13 @@ export async function sendChanges(
       .catch((error: unknown) => unlessPullable(session, params.name, error)),
   )
   if (typeof changed === 'number') return changed
+  if (userData !== undefined) {
+    if (!dryRun) await session.get('vm.set-user-data', { name: changed.value.id, userData })
+    changed.value.atNextStart = [
+      ...changed.value.atNextStart.filter((key) => key !== 'cloudInit'),
+      'user data',
+    ]
+  }
   const answered = isAtOnce && !dryRun ? await plugged(session, changed, params.changes) : changed
   const name = params.name === answered.value.id ? answered.value.name : params.name
   const { atNextStart, atOnce, state } = answered.value
@@ -286,7 +325,7 @@ const PLUG_MS = 120_000
  * Applies the changes to the running guest. This includes keys whose values the spec already had, because those may
  * still be waiting for the next start.
  */
-async function plugged(
+export async function plugged(
   session: Session,
   changed: Answered<Answer<'vm.set'>>,
   changes: object,
@@ -327,12 +366,24 @@ async function cardsOf(session: Session, read: Read): Promise<readonly Nic[] | u
   const removed = session.text('removeNic')
   if (removed !== undefined && session.list('nic').length > 0)
     usage('--nic and --remove-nic exclude each other')
-  const listed = isWithout ? [] : nicsOf(session)
+  await checkLanName(session)
+  const typed = isWithout ? [] : nicsOf(session)
+  const listed = typed && keepingRules(typed, (await read()).spec.nics)
   const written = removed === undefined ? listed : await cardsWithout(removed, await read())
   if (forwards.length === 0) return written
   const nics = written ?? (await read()).spec.nics
   if (forwards.join() !== NONE) return withForwards(nics, forwards)
   return nics.map((card) => ({ ...card, forwards: undefined }))
+}
+
+/** `--nic` cannot name firewall rules, so a NIC on a bridge or the LAN keeps those of the NIC that it replaces. */
+function keepingRules(nics: readonly Nic[], before: Answer<'vm.show'>['spec']['nics']): Nic[] {
+  const isOnLink = ({ kind }: Nic): boolean => kind === 'bridge' || kind === 'lan'
+  const old = before.filter(isOnLink)
+  return nics.map((card) => {
+    const { default: otherwise, rules } = (isOnLink(card) && old.shift()) || {}
+    return { ...card, ...(rules && { rules }), ...(otherwise && { default: otherwise }) }
+  })
 }
 
 async function cardsWithout(typed: string, { spec: { nics }, vm }: Answer<'vm.show'>): Promise<Nic[]> {

@@ -8,6 +8,11 @@ import type { VmView } from '../../../rpc/views.ts'
 import { hostOf } from '../../columns/column.ts'
 
 const KILL = { flags: '--kill', summary: 'power it off at once, without a shutdown of the guest' }
+const BOOT = {
+  flags: '--boot <device>',
+  summary: 'boot from this once; the guest reboots as usual',
+  choices: ['cdrom', 'network'],
+}
 const HOST_AWAY =
   'While its host does not answer, the command is recorded for when the host is back, and the exit status is 5.'
 
@@ -33,6 +38,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
         flags: '--force',
         summary: 'start it without confirmation: you are certain that it runs on no other host',
       },
+      BOOT,
       { ...YES, summary: 'with --force, do not ask at a terminal; a script is only warned' },
       ...QUEUE_FLAGS,
     ],
@@ -47,7 +53,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     method: 'vm.start',
     waits: true,
     kind: 'vm',
-    params: ({ vm }, { force }) => ({ name: vm, ...(force === true && { force }) }),
+    params: ({ vm }, { boot, force }) => ({ name: vm, boot, ...(force === true && { force }) }),
   },
   {
     name: 'vm stop',
@@ -80,9 +86,10 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     summary: 'Shut down a VM and start it again; start it if it is off',
     about: 'A changed spec takes effect. To restart the guest without that, use `godwit vm reset`.',
     arguments: [VMS],
-    options: [KILL],
+    options: [KILL, BOOT],
     examples: [
       ['vm restart web', 'ask the guest to shut down, and start it again'],
+      ['vm restart web --boot cdrom', 'from its rescue disc, this time only'],
       ['vm restart web --kill', 'when the guest does not react'],
     ],
     ending: instead<VmView>((vm) => `${vm.name} was restarted on ${hostOf(vm)}`),
@@ -90,7 +97,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     method: 'vm.restart',
     waits: true,
     kind: 'vm',
-    params: ({ vm }, { kill }) => ({ name: vm, ...(kill === true && { kill }) }),
+    params: ({ vm }, { boot, kill }) => ({ name: vm, boot, ...(kill === true && { kill }) }),
     ifSlow: adviseKill('restart'),
   },
   {

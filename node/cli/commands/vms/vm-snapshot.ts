@@ -55,14 +55,22 @@ export const VM_SNAPSHOT_COMMANDS: readonly Command[] = [
     name: 'vm snapshot restore',
     aliases: ['rollback', 'revert'],
     summary: 'Take a VM back to a snapshot',
-    about: 'The guest is ended, and starts again if it ran. The state that it had becomes another snapshot.',
-    arguments: [VM, SNAPSHOT],
+    about:
+      'The guest is ended, and starts again if it ran. The state that it had becomes another snapshot. ' +
+      'Several VMs are all ended first, and start in the order of their dependencies.',
+    arguments: [{ ...VM, summary: 'name or id; several with commas between them' }, SNAPSHOT],
     options: RESTORE_OPTIONS,
     destroys: { what: 'the present state of the VM, unless --as is given' },
     examples: [['vm snapshot restore web before-upgrade', 'after a question']],
     ending: OWN,
     timeout: '2h',
-    run: (session) => restore(session, { point: session.word('snapshot') }),
+    async run(session) {
+      const names = session.word('vm').split(',')
+      const point = session.word('snapshot')
+      if (names.length === 1) return restore(session, { point })
+      if (names.includes('')) usage('a name is missing beside a comma')
+      return (await import('../../stacks/restoration.ts')).restoreTogether(session, names, point)
+    },
   },
   {
     name: 'vm snapshot delete',

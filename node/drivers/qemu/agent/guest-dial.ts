@@ -14,6 +14,7 @@ import { mayBeGuest, ownAddresses, REASONS } from '../../common/guest-server.ts'
 import { DIAL_ADDRESS } from '../../common/loopback-ruleset.ts'
 import type { QemuHypervisor } from '../hypervisor.ts'
 import { idle, turns } from '../../common/waits.ts'
+import { routeToGuest } from '../../common/lan-shim.ts'
 
 /** The interval at which QEMU's TCP handshake with the guest is polled. */
 const POLL_MS = 20
@@ -62,8 +63,10 @@ export async function dialCard(
     if (card === undefined) throw new Error(`its host has no router for ${path.network}`)
     return connected(card.address, port, card.localAddress)
   }
-  if (mayBeGuest(path.address, ownAddresses())) return connected(path.address, port)
-  throw new Error('it reports an address that no guest can have')
+  if (!mayBeGuest(path.address, ownAddresses()))
+    throw new Error('it reports an address that no guest can have')
+  await routeToGuest(path.address)
+  return connected(path.address, port)
 }
 
 /**

@@ -8,6 +8,7 @@ import {
   pciAddress,
   type UsbAddress,
 } from '../../../base/config/device-address.ts'
+import { UNPLUGGED } from '../../common/host-offers.ts'
 
 /** A USB device of the host. Its device file, `node`, changes each time that the device is plugged in. */
 export type UsbDevice = {
@@ -27,7 +28,6 @@ export type Choice = {
   readonly why?: string
 }
 
-export const UNPLUGGED = 'it is unplugged or switched off'
 export const NO_IOMMU = 'the host has no IOMMU'
 
 /**
@@ -37,7 +37,7 @@ export const NO_IOMMU = 'the host has no IOMMU'
 export function choose(text: string, named: NamedDevices, { pci, usb }: Hardware): Choice {
   const address = parseDevice(text)
   if (address?.bus === 'pci') return choosePci(address.functions, pci)
-  const [first, second] = usb.filter((device) => address && matches(address, device))
+  const [first, second] = usb.filter((device) => address?.bus === 'usb' && matches(address, device))
   if (first === undefined) return { why: UNPLUGGED }
   if (second !== undefined) return { why: `several devices match ${text}: name it by serial number or port` }
   const names = namesOfUsb(first, named)
@@ -71,3 +71,5 @@ function choosePci(functions: readonly string[], all: readonly PciFunction[]): C
 }
 
 export const isPci = (text: string): boolean => parseDevice(text)?.bus === 'pci'
+export const isUsb = (text: string): boolean => parseDevice(text)?.bus === 'usb'
+export const isPath = (text: string): boolean => text.startsWith('/')

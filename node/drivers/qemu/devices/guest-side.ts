@@ -1,10 +1,12 @@
 /**
  * Attaches the host's named devices to QEMU, at PCI addresses that no layout uses:
  *
+ *   00:1b   the whole disks, each with its name as its serial number
  *   00:1c   a port for each PCI device, whose functions share the slot behind it
  *   00:1d   a USB controller. Its devices are plugged in while the guest runs, each at the port of its position in the spec
  */
 import { chown, stat } from 'node:fs/promises'
+import { join } from 'node:path'
 import { z } from 'zod'
 import { VM_DEVICES_MAX } from '../../../../protocols/limits.ts'
 import type { Qmp } from '../qmp.ts'
@@ -40,6 +42,39 @@ export function passedFor(
     launcher: ['prlimit', `--memlock=${(memoryMiB + LOCKED_BEYOND_MIB) * 1024 ** 2}`],
     nodes: ['vfio', ...new Set(pci.flat().map(({ group }) => group))].map((name) => `/dev/vfio/${name}`),
   }
+}
+
+/** The descriptors differ from those of taps, passt, the TPM and shared folders. */
+const FIRST_DESCRIPTOR = 90
+
+/** Adds whole disks, each given as its name and its path. QEMU gets them open, so its user needs no right to a disk. */
+export function withDisks(passed: Passed, disks: readonly (readonly [string, string])[]): Passed {
+  const script = join(import.meta.dirname, 'whole-disk.pl')
+  const launcher = disks.flatMap(([, path], at) => [
+    'perl',
+    script,
+    String(FIRST_DESCRIPTOR + at),
+    path,
+    '--',
+  ])
+  const args = disks.flatMap(([name], at) => {
+    const node = `host-disk${at}`
+    const file = {
+      filename: `/dev/fdset/${at + 1}`,
+      cache: { direct: true },
+      discard: 'unmap',
+      locking: 'off',
+    }
+    return [
+      ['-add-fd', `fd=${FIRST_DESCRIPTOR + at},set=${at + 1}`],
+      ['-blockdev', JSON.stringify({ driver: 'host_device', 'node-name': node, ...file })],
+      [
+        '-device',
+        `virtio-blk-pci,drive=${node},serial=${name.slice(0, 20)},bus=pcie.0,addr=1b.${at},multifunction=on`,
+      ],
+    ].flat()
+  })
+  return { ...passed, launcher: [...passed.launcher, ...launcher], args: [...passed.args, ...args] }
 }
 
 const prepared = new WeakSet<Qmp>()

@@ -23,11 +23,20 @@ import { type MachineFolder, revokePermit } from '../../common/machine-folder.ts
 import type { QemuMachine } from '../machine.ts'
 import { idle, turns } from '../../common/waits.ts'
 import { returnPci, returnUsb, takePci, VFIO } from './binding.ts'
-import { type Choice, choose, type Hardware, isPci, namesOfUsb, type PciFunction } from './choice.ts'
+import {
+  type Choice,
+  choose,
+  type Hardware,
+  isPath,
+  isPci,
+  isUsb,
+  namesOfUsb,
+  type PciFunction,
+} from './choice.ts'
 import { pciSpaceOf } from './address-space.ts'
-import { loadUsbModule, passedFor, pluggedAt, plugUsb } from './guest-side.ts'
+import { loadUsbModule, passedFor, pluggedAt, plugUsb, withDisks } from './guest-side.ts'
 import { CLAIM_FILE, type DeviceOptions, type Passed, type Running } from './terms.ts'
-import { attributesOf, driverOf, namesIn, readPci, readUsb, textOf, whyNeeded } from './sysfs.ts'
+import { attributesOf, driverOf, namesIn, readPci, readUsb, textOf, whyNeeded, whyNoPath } from './sysfs.ts'
 
 /** The interval at which the host's devices are polled. A printer takes about as long to start. */
 const LOOK_MS = 2_000
@@ -100,7 +109,9 @@ export class HostDevices {
         await takePci(address).catch((error: unknown) => {
           throw qemuFailure(vm, `its host cannot hand over the PCI device ${address}: ${reasonOf(error)}`)
         })
-      const passed = passedFor(pci, pci.length < claim.devices.length, spec.memoryMiB)
+      const hasUsb = devices.some(([, address]) => isUsb(address))
+      const disks = devices.filter(([, address]) => isPath(address))
+      const passed = withDisks(passedFor(pci, hasUsb, spec.memoryMiB), disks)
       if (pci.length === 0) return passed
       const attributes = await Promise.all(pci.map((functions) => Promise.all(functions.map(attributesOf))))
       return { ...passed, pci: pciSpaceOf(attributes) }
@@ -119,6 +130,8 @@ export class HostDevices {
       const holder = others.find((other) => other?.devices.some(([, held]) => overlap(held, address)))
       if (holder !== undefined) throw refuse(`the guest of ${holder.vm} has it`)
       devices.push([name, address])
+      const fault = isPath(address) ? await whyNoPath(address, true) : undefined
+      if (fault !== undefined) throw refuse(fault)
       if (!isPci(address)) continue
       const choice = this.#choose(address, { usb: [], pci: await this.#readPci(0) })
       const why = choice.why ?? (await whyNeeded(choice))
@@ -167,10 +180,19 @@ export class HostDevices {
       const named = Object.entries(this.#options.named)
       const pci = named.some(([, address]) => isPci(address)) ? await this.#readPci(PCI_MS) : []
       const hardware = { usb: await readUsb(), pci }
-      const faults = new Map(named.map(([name, address]) => [name, this.#choose(address, hardware).why]))
+      const faults = new Map<string, string | undefined>()
+      for (const [name, address] of named) {
+        const isHeld = this.#followed
+          .values()
+          .some(({ claim }) => claim.devices.some(([, held]) => held === address))
+        faults.set(
+          name,
+          isPath(address) ? await whyNoPath(address, !isHeld) : this.#choose(address, hardware).why,
+        )
+      }
       for (const followed of this.#followed.values())
         for (const [position, [name, address]] of followed.claim.devices.entries())
-          if (!isPci(address))
+          if (isUsb(address))
             faults.set(name, await this.#plug(followed, position, address, hardware).catch(reasonOf))
       this.faults = [...faults]
         .flatMap(([device, why]) => (why === undefined ? [] : { device, why: why.slice(0, DEVICE_TEXT_MAX) }))

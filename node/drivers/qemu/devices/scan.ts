@@ -1,8 +1,9 @@
 /** Lists and checks this host's devices for `device scan` and `doctor`. It works without a running peer. */
 import { runProgram } from '../../../base/program.ts'
-import { type NamedDevices, overlap, pciAddress } from '../../../base/config/device-address.ts'
-import { choose, namesOfUsb, NO_IOMMU, UNPLUGGED } from './choice.ts'
-import { driverOf, PCI, readPci, readUsb, textOf, USB, whyNeeded } from './sysfs.ts'
+import { type NamedDevices, overlap, parseDevice, pciAddress } from '../../../base/config/device-address.ts'
+import { nodeOf, UNPLUGGED } from '../../common/host-offers.ts'
+import { choose, isPath, namesOfUsb, NO_IOMMU } from './choice.ts'
+import { driverOf, namesIn, PCI, readPci, readUsb, textOf, USB, whyNeeded, whyNoPath } from './sysfs.ts'
 
 /**
  * One row of a scan. `port` is a USB device's alternative address by port. `why` is the reason, if any, why no guest
@@ -10,7 +11,7 @@ import { driverOf, PCI, readPci, readUsb, textOf, USB, whyNeeded } from './sysfs
  */
 export type FoundDevice = Readonly<Record<'address' | 'port' | 'name' | 'description' | 'why', string>>
 
-/** Lists the host's USB and PCI devices. The members of an IOMMU group share one row. */
+/** Lists the host's devices. The members of an IOMMU group share one row. */
 export async function scanDevices(named: NamedDevices): Promise<FoundDevice[]> {
   const found: FoundDevice[] = []
   const usb = await readUsb()
@@ -39,7 +40,34 @@ export async function scanDevices(named: NamedDevices): Promise<FoundDevice[]> {
       why: members[0]?.group === '' ? NO_IOMMU : ((await whyNeeded({ pci: members })) ?? ''),
     })
   }
-  return found
+  return [...found, ...(await scanPaths(named))]
+}
+
+/** The folders with the devices that are named by a path. */
+const FOLDERS = {
+  '/dev/dri': 'render node of a GPU, for containers',
+  '/dev/net': 'TUN, for a VPN in a container',
+  '/dev/serial/by-id': 'serial stick, for containers',
+  '/dev/disk/by-id': 'whole disk, for a VM',
+}
+
+async function scanPaths(named: NamedDevices): Promise<FoundDevice[]> {
+  const byNode = new Map<string | undefined, FoundDevice>()
+  for (const [folder, description] of Object.entries(FOLDERS))
+    for (const file of await namesIn(folder)) {
+      const address = `${folder}/${file}`
+      const node = nodeOf(address)
+      if (parseDevice(address) === undefined || /-part\d+$/.test(file) || byNode.has(node)) continue
+      const names = Object.keys(named).filter((name) => nodeOf(named[name] ?? '') === node)
+      byNode.set(node, {
+        address,
+        port: '',
+        name: names.join(),
+        description,
+        why: (await whyNoPath(address, true)) ?? '',
+      })
+    }
+  return [...byNode.values()]
 }
 
 /** Returns a description of a PCI device, from udev's database of vendors and models if the host has that database. */
@@ -67,7 +95,8 @@ export async function checkDevices(named: NamedDevices) {
   const hardware = { usb: await readUsb(), pci: await readPci() }
   const checked = Object.entries(named).map(async ([name, address]) => {
     const choice = choose(address, named, hardware)
-    const why = choice.why ?? (await whyNeeded(choice)) ?? ''
+    const why =
+      (isPath(address) ? await whyNoPath(address, false) : (choice.why ?? (await whyNeeded(choice)))) ?? ''
     return { name, address, why, isUnplugged: why === UNPLUGGED, next: NEXT[why] ?? 'godwit device scan' }
   })
   return Promise.all(checked)

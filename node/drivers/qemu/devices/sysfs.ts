@@ -4,6 +4,7 @@ import { open, readdir, readFile, readlink, realpath } from 'node:fs/promises'
 import { basename } from 'node:path'
 import type { PciAttributes } from './address-space.ts'
 import type { Choice, PciFunction, UsbDevice } from './choice.ts'
+import { nodeOf, UNPLUGGED } from '../../common/host-offers.ts'
 
 export const USB = '/sys/bus/usb'
 export const PCI = '/sys/bus/pci'
@@ -86,6 +87,17 @@ export async function whyNeeded({ pci = [], usb }: Choice): Promise<string | und
       return `the host uses it: its disk ${disk} is mounted or held`
   }
   return undefined
+}
+
+/**
+ * Returns why no guest can have the device at a path in /dev.
+ * @param mustBeFree Whether a disk that is mounted or held is refused.
+ */
+export async function whyNoPath(path: string, mustBeFree: boolean): Promise<string | undefined> {
+  if (nodeOf(path) === undefined) return UNPLUGGED
+  if (process.getuid?.() !== 0) return 'only a peer of root can hand it over'
+  const isUsed = mustBeFree && path.startsWith('/dev/disk/') && (await isBusy(path))
+  return isUsed ? 'the host uses it: it is mounted or held' : undefined
 }
 
 const isBusy = (disk: string): Promise<boolean> =>

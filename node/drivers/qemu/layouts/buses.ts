@@ -91,7 +91,10 @@ export function queuesOf(spec: VmSpec, nic: VmSpec['nics'][number]): number {
 }
 
 export function cardDevice(spec: VmSpec, nic: VmSpec['nics'][number], index: number, mac: string): string {
-  const rest = `netdev=net${index},mac=${mac},romfile=`
+  // UEFI has its own driver for booting from a virtio NIC. Other NICs need QEMU's ROM for that.
+  const needsRom = spec.firmware === 'bios' || modelOf(spec, nic) === 'e1000e'
+  const hasRom = index === 0 && spec.bootedFrom === 'network' && needsRom
+  const rest = `netdev=net${index},mac=${mac}${hasRom ? '' : ',romfile='}`
   return modelOf(spec, nic) === 'e1000e'
     ? `e1000e,id=nic${index},${atRoot(FIRST_SLOT.cards + index)},${rest}`
     : `virtio-net-pci,id=nic${index},bus=nic-port${index},${rest}${cardOptions(nic)}`

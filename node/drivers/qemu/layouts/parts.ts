@@ -135,7 +135,7 @@ export function netdev(
   layout = 1,
   queues = 1,
 ): string[] {
-  if (kind === 'network' || (kind === 'bridge' && taps !== undefined)) {
+  if (kind === 'network' || kind === 'lan' || (kind === 'bridge' && taps !== undefined)) {
     const descriptors = `${queues > 1 ? 'fds' : 'fd'}=${queueDescriptors(index, queues).join(':')}`
     return ['-netdev', `tap,id=net${index},${descriptors}${taps?.hasVhost === true ? ',vhost=on' : ''}`]
   }

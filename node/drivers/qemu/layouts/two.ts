@@ -38,6 +38,7 @@ export const layoutTwo = {
   devices(machine: QemuMachine, paths: MachinePaths): string[] {
     const { spec, vm } = machine
     const boots = bootOrder(spec)
+    const once = bootsOnce(machine)
     const disks = slotted(spec)
     const drives = machine.disks.flatMap((disk, index) => {
       const position = disks.findIndex(({ slot }) => slot === index)
@@ -45,8 +46,9 @@ export const layoutTwo = {
       // An unused disk slot gets a block node without a device, so that captures and moves find each disk under its
       // number.
       if (own === undefined) return diskBlock(disk, index)
-      // With direct kernel boot the indexes start at 1, because QEMU gives boot index 0 to the kernel.
-      const boot = `bootindex=${boots.indexOf(position) + (paths.linux ? 1 : 0)}`
+      // Index 0 is left to the kernel of a direct boot, or to the device that the guest boots from once.
+      const usual = boots.indexOf(position) + (paths.linux || once ? 1 : 0)
+      const boot = `bootindex=${once?.usual === usual ? 0 : usual}`
       const drive = own.ejected ? boot : `drive=disk${index},${boot}`
       const device =
         own.media === 'cdrom'
@@ -57,7 +59,8 @@ export const layoutTwo = {
     const cards = spec.nics.flatMap((nic, index) => {
       const queues = paths.taps?.hasQueues === true ? queuesOf(spec, nic) : 1
       const device = cardDevice(spec, nic, index, nic.mac ?? macOf(vm, index)) + (queues > 1 ? ',mq=on' : '')
-      return [...netdev(nic, index, paths, spec.machine, queues), '-device', device]
+      const boot = once?.id === `nic${index}` ? ',bootindex=0' : ''
+      return [...netdev(nic, index, paths, spec.machine, queues), '-device', device + boot]
     })
     return [
       ...ports(machine, paths),
@@ -124,6 +127,14 @@ function bootOrder({ boot, disks }: Spec): number[] {
   const of = (wanted: 'disk' | 'cdrom'): number[] =>
     disks.flatMap(({ media = 'disk' }, index) => (media === wanted ? [index] : []))
   return boot === 'cdrom' ? [...of('cdrom'), ...of('disk')] : [...of('disk'), ...of('cdrom')]
+}
+
+/** Returns the device that the guest boots from once, with the boot index that it gets when the firmware has begun. */
+export function bootsOnce({ bootOnce, spec }: QemuMachine): { id: string; usual: number } | undefined {
+  if (bootOnce === 'network') return { id: 'nic0', usual: -1 }
+  const position = spec.disks.findIndex(({ ejected, media }) => media === 'cdrom' && !ejected)
+  if (bootOnce === undefined || position < 0) return undefined
+  return { id: `cd${discsBefore(spec, position)}`, usual: bootOrder(spec).indexOf(position) + 1 }
 }
 
 const discsBefore = ({ disks }: Spec, index: number): number =>

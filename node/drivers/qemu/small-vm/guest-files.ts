@@ -9,6 +9,7 @@ import { slotted } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec/spec.ts'
 import { VM_DEVICES_MAX } from '../../../../protocols/limits.ts'
 import { renamesFolders } from '../../../vm/runtimes.ts'
+import { isOnLink } from '../../../vm/nic-rules.ts'
 
 /** Docker's default capabilities without MKNOD, because a device file would give access to the disks. */
 const CAPABILITIES =
@@ -66,7 +67,7 @@ const isFixed = ({ address, address6 }: Card): boolean => (address ?? address6) 
  * Returns whether a system container configures this NIC itself. A second DHCP client would get a second address from
  * the LAN's server.
  */
-const isLeftToSystem = (card: Card): boolean => card.kind === 'bridge' && !isFixed(card)
+const isLeftToSystem = (card: Card): boolean => isOnLink(card) && !isFixed(card)
 
 const quoted = (word: string | number): string => shellQuoted(String(word))
 const call = (name: string, ...words: (string | number)[]): string => [name, ...words.map(quoted)].join(' ')

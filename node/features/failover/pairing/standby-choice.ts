@@ -60,7 +60,11 @@ export class StandbyChoice {
     const { appliedIndex, state } = this.#ports.site
     const key = `${appliedIndex} ${this.host}`
     if (this.#room.key !== key)
-      this.#room = { key, hasRoom: this.host !== undefined && noRoom(state, this.host, record) === undefined }
+      this.#room = {
+        key,
+        hasRoom:
+          this.host !== undefined && noRoom(state, this.host, record, this.#ports.site.level) === undefined,
+      }
     return this.#room.hasRoom
   }
 
@@ -113,7 +117,8 @@ export class StandbyChoice {
     const isNamed = wish.preferred.includes(found.host)
     const isFitter =
       isUnfit &&
-      (noRoom(site.state, found.host, record) ?? this.#ports.whyRuledOut(record.id, found.host)) === undefined
+      (noRoom(site.state, found.host, record, site.level) ??
+        this.#ports.whyRuledOut(record.id, found.host)) === undefined
     if (
       !isLost &&
       !isUseless &&

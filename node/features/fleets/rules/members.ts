@@ -137,12 +137,12 @@ export function newMember(target: Target, index: number, vm: VmId, isSpare: bool
 }
 
 /**
- * Starts the checks of a VM that has just been created. The machine layout and CPU model that the site chose become
+ * Starts the checks of a VM that has just been created. The keys that the site chose, such as the machine layout, become
  * part of the base spec, so that they do not count as local changes.
  */
 export function created({ member, vm }: Placed): Entry {
-  const { cpuModel, machine } = specOf(vm)
-  const base = writeSpec({ ...baseOf(member), cpuModel, machine })
+  const { cpuModel, machine, pinnedBy, reserve } = specOf(vm)
+  const base = writeSpec({ ...baseOf(member), cpuModel, machine, pinnedBy, reserve })
   return { member: { ...member, phase: 'checking', has: { ...member.has, base } } }
 }
 
@@ -415,9 +415,15 @@ function specFrom(
     const source = found && { image: found.image, bytes: found.bytes }
     return attached({ ...disk, ...(source && { source }) }, { image: () => source ?? GAP, volume })
   })
-  const { cpuModel = like?.cpuModel ?? BASE_MODEL, machine = like?.machine, ...rest } = spec
+  const {
+    cpuModel = like?.cpuModel ?? BASE_MODEL,
+    machine = like?.machine,
+    reserve = like?.reserve,
+    ...rest
+  } = spec
+  const chosen = { cpuModel, ...(reserve && { reserve }), ...(like?.pinnedBy && { pinnedBy: like.pinnedBy }) }
   // A stored spec leaves out the key `machine` for version 1 of the virtual hardware's layout.
-  return { ...rest, name: nameOf(spec.name, index), cpuModel, disks, ...((machine ?? 1) > 1 && { machine }) }
+  return { ...rest, name: nameOf(spec.name, index), ...chosen, disks, ...((machine ?? 1) > 1 && { machine }) }
 }
 
 function editionOf(

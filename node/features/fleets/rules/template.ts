@@ -18,7 +18,7 @@ import { secretSources } from '../../../vm/user-data/secret-sources.ts'
 import { disk, plainName } from '../../../vm/spec/spec-devices.ts'
 import { withSizeAlias } from '../../../vm/spec/spec-size.ts'
 import { unplaced } from '../../../vm/spec/spec.ts'
-import { withImpliedFirmware } from '../../../vm/hardware.ts'
+import { withStoredKeys } from '../../../vm/spec/spec-checks.ts'
 
 /** Normalizes a column header, so that `Time Zone`, `time_zone` and `timezone` name the same column. */
 export const columnKey = (header: string): string =>
@@ -85,7 +85,17 @@ const templateDisk = withSizeAlias(
 )
 
 const vm = unplaced
-  .omit({ applied: true, name: true, pluggedCpus: true, pluggedMiB: true, project: true, removedDisks: true })
+  .omit({
+    applied: true,
+    bootedFrom: true,
+    name: true,
+    pinnedBy: true,
+    stack: true,
+    pluggedCpus: true,
+    pluggedMiB: true,
+    project: true,
+    removedDisks: true,
+  })
   .extend({
     disks: z
       .array(templateDisk)
@@ -140,9 +150,7 @@ export const fleetKeys = z.strictObject({
     .optional()
     .describe('a site that can open the secrets too, and hands them to a spare that is ordered there'),
   count: count.prefault(1).describe('VMs at each site: a number, or the keys below'),
-  vm: withSizeAlias('memory', vm, withImpliedFirmware).describe(
-    'the spec of a VM, without `name` and `project`',
-  ),
+  vm: withSizeAlias('memory', vm, withStoredKeys).describe('the spec of a VM, without `name` and `project`'),
   locked: z
     .array(z.enum(['memory', ...Object.keys(vm.shape)]))
     .default([])

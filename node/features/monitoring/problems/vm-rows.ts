@@ -209,6 +209,15 @@ export const VM_ROWS = {
     on: hostOf,
     ...DOCTOR,
   }),
+  'out-of-memory': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter((vm) => vm.outOfMemoryAt !== undefined && !isLost(vm)),
+    title: vmsThat('has run out of memory', 'have run out of memory'),
+    text: ([vm]) =>
+      `Linux has killed a process of ${placeOf(vm)} within the last day. The container was at its own limit, or all containers together had used the memory that the VMs of its host leave free.`,
+    on: hostOf,
+    ...DOCTOR,
+  }),
   'open-loopback': row<VmView>({
     level: 'act',
     of: ({ vms }) =>

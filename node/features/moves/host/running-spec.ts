@@ -24,7 +24,8 @@ export function runningSpec(
   const running = asRunning(present, specOf({ spec: withBridges({ spec: started }, bridges) }))
   const hasGrownAlike =
     String(present.pluggedMiB) === String(running.pluggedMiB) && present.pluggedCpus === running.pluggedCpus
-  return hasGrownAlike && changedKeys(present, running).atNextStart.length === 0
+  const hasSameRom = present.bootedFrom === running.bootedFrom
+  return hasGrownAlike && hasSameRom && changedKeys(present, running).atNextStart.length === 0
     ? undefined
     : writeSpec(running)
 }

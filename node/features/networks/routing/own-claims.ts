@@ -62,6 +62,8 @@ export function claimsOf(own: OwnVm, winnerOf: WinnerOf): Claim[] {
  * running.
  */
 function isHealthy({ grant, health, machine }: OwnVm, before: Card | undefined): boolean {
+  // The services of a Compose file expect a name to resolve whatever its health is.
+  if (specOf(grant).stack !== undefined) return true
   const isUnchecked = machine?.state === 'held' || (health?.state === 'starting' && health.why === '')
   if (isUnchecked) return before?.vm === grant.vm && before.healthy
   return health === undefined || health.state === 'healthy'

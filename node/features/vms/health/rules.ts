@@ -21,6 +21,9 @@ const SHUTDOWN_MS = 30_000
 /** The time in good health after which the count of restarts is reset. */
 const STEADY_MS = 600_000
 
+/** The interval of the extra tries while something waits for a guest's first success. Their failures do not count. */
+const AWAITED_MS = 1_000
+
 const WATCHDOG = 'its watchdog has fired'
 
 /** The currently observed state of a guest. */
@@ -59,6 +62,7 @@ export type Watch = Kept & {
   /** The time since which the guest is unhealthy. */
   illMs: number | undefined
   tryAtMs: number
+  triedMs: number
   /** The run of the checks that is in progress. `counts` is true if nothing has held the guest up since the run began. */
   attempt: { counts: boolean } | undefined
   killAtMs: number | undefined
@@ -96,6 +100,7 @@ export function newWatch(guest: number, before: Kept | undefined, nowMs: number)
     wellMs: undefined,
     illMs: phase === 'watching' ? undefined : nowMs,
     tryAtMs: nowMs,
+    triedMs: nowMs,
     attempt: undefined,
     killAtMs: undefined,
   }
@@ -115,9 +120,13 @@ export function step(watch: Watch, event: Event, sight: Sight, rule: HealthRule,
   if (sight.state === 'fired') return fired(watch, sight, nowMs)
   // Without checks, a guest counts as healthy for as long as its watchdog does not fire.
   if (rule.checks.length === 0) return isFree ? succeeded(watch, nowMs) : []
-  if (sight.state !== 'running' || watch.attempt !== undefined || nowMs < watch.tryAtMs) return []
-  watch.attempt = { counts: isFree }
-  watch.tryAtMs = nowMs + rule.intervalMs
+  const isDue = nowMs >= watch.tryAtMs
+  const isAwaited = rule.isAwaited === true && !watch.hasSucceeded && watch.illMs === undefined
+  const isWanted = isDue || (isAwaited && nowMs >= watch.triedMs + AWAITED_MS)
+  if (sight.state !== 'running' || watch.attempt !== undefined || !isWanted) return []
+  watch.attempt = { counts: isFree && isDue }
+  watch.triedMs = nowMs
+  if (isDue) watch.tryAtMs = nowMs + rule.intervalMs
   return [{ kind: 'try' }]
 }
 

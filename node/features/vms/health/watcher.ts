@@ -166,7 +166,8 @@ export class HealthWatcher {
 
   /** Returns a VM's health rule, without the checks of ports that the guest gets only at its next start. */
   #ruleOf(grant: Grant): HealthRule {
-    const rule = healthRuleOf(specOf(grant).health)
+    const { health, readyWhen, stack } = specOf(grant)
+    const rule = { ...healthRuleOf(health), isAwaited: readyWhen === 'healthy' || stack !== undefined }
     const { nics } = this.#startedSpec(grant)
     return { ...rule, checks: rule.checks.filter((check) => whyUnreachable(check, nics) === undefined) }
   }

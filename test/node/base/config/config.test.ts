@@ -78,6 +78,8 @@ test('the defaults are valid', async (t) => {
     capacity: { cpus: 4, memoryMiB: 8_000, reservedMemoryMiB: 512, diskGiB: 100, pools: {} },
     store: { pool: 'default', quota: '90%', keyFiles: [], level: 3, mergeAfter: 32, mergeStep: 1024 },
     labels: {},
+    lan: { interface: 'auto', public: false },
+    offeredTo: {},
     loopbackPorts: [],
     bridges: [],
     guestAccess: 'mesh',

@@ -7,6 +7,7 @@ import {
   userCard,
 } from '../../../../node/drivers/container/cards.ts'
 
+const WEB = { name: 'web', aliases: [], hosts: {}, nameServers: [], searchDomains: [], isOfStack: false }
 const mac = '52:54:00:00:00:01'
 const user = userCard({ kind: 'user', index: 0, mac })
 const veth = {
@@ -28,7 +29,7 @@ const bridged: Card = {
 
 test('a router answers all names, and a system keeps the resolvers of its own DHCP client', (t) => {
   const resolvers = (cards: Card[], isSystem = false): unknown =>
-    hostFiles('web', cards, isSystem)['/etc/resolv.conf']
+    hostFiles(WEB, cards, isSystem)['/etc/resolv.conf']
   t.is(resolvers([user]), 'nameserver 10.0.2.3\n')
   t.is(resolvers([user, routed]), 'search internal\nnameserver 10.77.0.1\n')
   t.is(resolvers([bridged]), '')
@@ -36,7 +37,7 @@ test('a router answers all names, and a system keeps the resolvers of its own DH
 })
 
 test('a port is in its VLAN alone before it goes up', (t) => {
-  const lines = cardSteps('web', [{ ...bridged, vlan: 7 }], false).map((step) => step.join(' '))
+  const lines = cardSteps(WEB, [{ ...bridged, vlan: 7 }], false).map((step) => step.join(' '))
   t.deepEqual(lines.slice(1, 4), [
     'run bridge vlan del vid 1 dev gwc1',
     'run bridge vlan add vid 7 pvid untagged dev gwc1',

@@ -279,6 +279,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'missing-device': known(
     vmWith({ deviceFault: { device: 'printer', why: 'it is unplugged or switched off' } }),
   ),
+  'out-of-memory': known(vmWith({ outOfMemoryAt: '2026-01-01T00:00:00Z' })),
   'open-loopback': known(vmWith({ loopbackOpen: 'host-lacks' })),
   'open-loopback-until-restart': known(vmWith({ loopbackOpen: 'until-restart' })),
   'root-qemu': known(vmWith({ asRoot: true })),

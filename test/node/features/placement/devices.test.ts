@@ -1,7 +1,8 @@
 /** No device is given out twice, and each refusal has its reason. test/drills/devices.test.ts has real devices. */
 import test from 'ava'
 import { overlap, parseDevice } from '../../../../node/base/config/device-address.ts'
-import { choose, NO_IOMMU, UNPLUGGED } from '../../../../node/drivers/qemu/devices/choice.ts'
+import { UNPLUGGED } from '../../../../node/drivers/common/host-offers.ts'
+import { choose, NO_IOMMU } from '../../../../node/drivers/qemu/devices/choice.ts'
 import { type Answer, type Method, OPERATIONS } from '../../../../node/rpc/operations.ts'
 import { applySite } from '../../../../node/state/site-machine.ts'
 import { changeSpec } from '../../../../node/vm/spec/changed-spec.ts'
@@ -62,10 +63,8 @@ test('addresses, and the devices that they mean', (t) => {
 test('specs that cannot have devices', (t) => {
   const spec = till('till').spec
   t.regex(refusalOf(changeSpec(spec, { failover: 'automatic' })), /godwit vm failover/)
-  t.regex(
-    `${vmSpec.safeParse({ ...spec, runtime: 'container' }).error?.message}`,
-    /only with `isolation: vm`/,
-  )
+  const shared = vmSpec.parse({ ...spec, runtime: 'container', disks: [{ image: 'app' }, { sizeMiB: 64 }] })
+  t.like(shared, { devices: undefined, container: { devices: spec.devices } })
 })
 
 test('two creates at once, a pending change, and moves', (t) => {

@@ -209,6 +209,7 @@ test('the services of a Compose file share a network and an image', (t) => {
     [...before, ...after],
     [
       'godwit image import shop-web docker://registry.example/app:1.4',
+      '# for a new tag: godwit image import --replace, then godwit vm set NAME --image IMAGE; or godwit apply -f with the Compose file',
       'godwit network publish shop shop-web:80 --port 8080',
     ],
   )
@@ -230,7 +231,7 @@ test('the services of a Compose file share a network and an image', (t) => {
       services: ['db'],
     },
   ])
-  t.is(keysOf(leftBehind).replaceAll('services.', ''), 'db.volumes.0 db.environment db.cap_add')
+  t.is(keysOf(leftBehind).replaceAll('services.', ''), 'db.volumes.0 db.environment')
 })
 
 test('services that share files or an address become one VM, which a job does not lead', (t) => {
@@ -278,7 +279,7 @@ test('services that share files or an address become one VM, which a job does no
         { sidecar: 'web-1' },
       ],
     },
-    { name: 'f-db', dependsOn: undefined, sidecars: { vpn: {} } },
+    { name: 'f-db', dependsOn: undefined, sidecars: { vpn: { after: [{ until: 'started' }] } } },
   ])
   t.true(startsLater)
   t.deepEqual(after.slice(0, 2), [
@@ -286,12 +287,8 @@ test('services that share files or an address become one VM, which a job does no
     'godwit vm start f-app f-db',
   ])
   const said = leftBehind.map(({ why }) => why).join('\n')
-  for (const loss of [
-    /the port 80, which services.app has/,
-    /not wait for copy/,
-    /not wait for setup to end/,
-  ])
-    t.regex(said, loss)
+  for (const loss of [/the port 80, which services.app has/, /not wait for copy/]) t.regex(said, loss)
+  t.like(documents[1], { container: { after: [{ sidecar: 'setup', until: 'done' }] } })
 })
 
 test('each mount of a Compose service is kept, or named with what follows', (t) => {
@@ -338,7 +335,10 @@ secrets: { pin: { file: pin } }
   })
   t.regex(before.join(), /folders: { photos: "\/srv\/photos", films: "\/srv\/films:ro" }/)
   t.is(after.map((line) => line.split(':')[1]).join(), '/k,/d,/l,/b,/run/secrets/pin,')
-  t.regex(leftBehind.map(({ why }) => why).join('\n'), /no Docker to ask.*\n.*UTC.*\n.*gone.yml is not here/)
+  t.regex(
+    leftBehind.map(({ why }) => why).join('\n'),
+    /time zone is at \/etc\/localtime.*\n.*no Docker to ask.*\n.*gone.yml is not here/,
+  )
 })
 
 test('a single service forwards its ports, and a mistake has its line', (t) => {
