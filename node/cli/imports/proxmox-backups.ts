@@ -10,15 +10,16 @@ import { proxmoxVm } from '../../vm/imports/proxmox-vm.ts'
 import { EXTENT_HEAD_BYTES, headerBytesOf, Vma } from '../../vm/imports/vma.ts'
 import { type Paths, type Source, textIn } from './source.ts'
 import type { WorkFile, WorkFiles } from './work-files.ts'
+import { addFirewall } from '../../vm/imports/proxmox-firewall.ts'
 
 const VM_CONFIG = 'qemu-server.conf'
-const FIREWALL = 'the rules of its firewall'
+const VM_FIREWALL = 'qemu-server.fw'
 
 export async function openVma(stream: ByteStream, work: WorkFiles): Promise<Source> {
   const vma = new Vma(await stream.read(headerBytesOf(await stream.peek(HEAD_BYTES))))
   const vm = proxmoxVm(vma.files.get(VM_CONFIG) ?? refuse(`the backup has no ${VM_CONFIG}`), vma.sizes)
-  for (const name of vma.files.keys())
-    if (name !== VM_CONFIG) vm.leave(name, name.endsWith('.fw') ? FIREWALL : undefined)
+  addFirewall(vm, VM_FIREWALL, vma.files.get(VM_FIREWALL) ?? '')
+  for (const name of vma.files.keys()) if (name !== VM_CONFIG && name !== VM_FIREWALL) vm.leave(name)
   return { vm, read: () => readDevices(vma, stream, work) }
 }
 
@@ -58,6 +59,6 @@ export async function openContainerBackup(stream: ByteStream, work: WorkFiles): 
   const config = files.get('conf')
   if (config === undefined) return undefined
   const vm = proxmoxContainer(config)
-  if (files.get('fw')?.trim()) vm.leave('pct.fw', FIREWALL)
+  addFirewall(vm, 'pct.fw', files.get('fw') ?? '')
   return { vm, read: async () => new Map([[ROOT_FILE, await work.copy(stream.take(), CONTAINER_BYTES_MAX)]]) }
 }

@@ -14,6 +14,9 @@ import { openOva, openOvf } from './ovf-package.ts'
 import { openContainerBackup, openVma } from './proxmox-backups.ts'
 import { plainFile, type Source, startOf, TEXT_BYTES_MAX, textIn } from './source.ts'
 import type { WorkFiles } from './work-files.ts'
+import { addFirewall } from '../../vm/imports/proxmox-firewall.ts'
+import { isVmx, vmxVm } from '../../vm/imports/vmx.ts'
+import { openVmx } from './vmx-folder.ts'
 
 /** Where disk files are searched. `file` is the input file, or undefined for a pipe. `folders` are given with --disks. */
 type Places = { readonly file: string | undefined; readonly folders: readonly string[] }
@@ -33,18 +36,33 @@ export async function openSource(input: ByteStream, places: Places, work: WorkFi
     if (root.name === 'domain') return withFiles(libvirtVm(root), places)
     if (root.name === 'Envelope') return openOvf(root, places.file, work)
   } else if (/^services:/m.test(text)) usage('this is a Compose file', 'godwit import FILE')
-  else if (!text.includes('\0')) {
+  else if (isVmx(text)) {
+    const vm = vmxVm(textIn(bytes))
+    vm.name ||= parse(places.file ?? '').name
+    return openVmx(
+      vm,
+      [...(places.file === undefined ? [] : [dirname(places.file)]), ...places.folders],
+      work,
+    )
+  } else if (!text.includes('\0')) {
     if (/^[ \t]*(rootfs|hostname|unprivileged) ?:/m.test(text)) {
       const lacks = 'the files of a container come with its backup: vzdump ID --stdout | godwit vm import -'
-      return { vm: proxmoxContainer(text), lacks, read: () => refuse(lacks) }
+      return { vm: await withFirewall(proxmoxContainer(text), places), lacks, read: () => refuse(lacks) }
     }
     if (/^[ \t]*((ide|sata|scsi|virtio|net|smbios|efidisk)\d+|bios|cores|ostype|vmgenid) ?:/m.test(text))
-      return withFiles(proxmoxVm(textIn(bytes)), places)
+      return withFiles(await withFirewall(proxmoxVm(textIn(bytes)), places), places)
   }
   return usage(
-    `${places.file ?? 'the input'} is not a folder of vm export, a Proxmox backup or configuration, a libvirt domain, an OVA or an OVF; a disk alone becomes an image`,
+    `${places.file ?? 'the input'} is not a folder of vm export, a Proxmox backup or configuration, a libvirt domain, a .vmx file, an OVA or an OVF; a disk alone becomes an image`,
     'godwit image import --help',
   )
+}
+
+/** Adds the rules of the file ID.fw, if it lies beside the configuration ID.conf. */
+async function withFirewall(vm: ForeignVm, { file }: Places): Promise<ForeignVm> {
+  const path = file && (await plainFile(dirname(file), `${parse(file).name}.fw`))
+  if (path) addFirewall(vm, basename(path), textIn(await startOf(path, TEXT_BYTES_MAX + 1)))
+  return vm
 }
 
 /**

@@ -89,7 +89,7 @@ function linksOf(session: Session): Choices['links'] {
     [...bridges, ...session.list('map')].map((text) => {
       const [, from = '', to = ''] =
         /^([^=]+)=(.+)$/.exec(text) ??
-        usage(`--map ${text}: write OLD=bridge=NAME, OLD=NETWORK, OLD=user or OLD=none`)
+        usage(`--map ${text}: write OLD=lan, OLD=bridge=NAME, OLD=NETWORK, OLD=user or OLD=none`)
       return [from, to === 'none' ? { kind: to } : nicOf(to)]
     }),
   )

@@ -38,16 +38,18 @@ export class WorkFiles {
     return { handle, path }
   }
 
-  /**
-   * Writes to a temporary file.
-   * @throws Refused DISK_FULL while a reserve is still free, because guests may write to the same disk.
-   */
+  /** @throws Refused DISK_FULL while a reserve is still free, because guests may write to the same disk. */
+  async checkRoom(bytes: number): Promise<void> {
+    const { bavail, blocks, bsize } = await statfs(this.#folder)
+    if (bavail - bytes / bsize < blocks * DISK_RESERVE_SHARE) throw this.#full()
+  }
+
+  /** Writes to a temporary file, if there is room. */
   async write({ handle }: WorkFile, bytes: Buffer, position: number): Promise<void> {
     this.#uncheckedBytes += bytes.length
     if (this.#uncheckedBytes >= MIB) {
       this.#uncheckedBytes = 0
-      const { bavail, blocks, bsize } = await statfs(this.#folder)
-      if (bavail - bytes.length / bsize < blocks * DISK_RESERVE_SHARE) throw this.#full()
+      await this.checkRoom(bytes.length)
     }
     try {
       await writeAt(handle, bytes, position)

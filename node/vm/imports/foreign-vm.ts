@@ -51,6 +51,8 @@ export type ForeignCard = {
   readonly trunks?: string | undefined
   readonly mac?: string | undefined
   readonly model?: (typeof CARD_MODELS)[number]
+  /** The NIC's keys `rules` and `default`, if a firewall filters it. They are `unknown` until its file has been read. */
+  firewall?: Keys | 'unknown' | undefined
 }
 
 export class ForeignVm {
@@ -219,7 +221,15 @@ function linkOf(card: ForeignCard, links: Choices['links'], left: LeftBehind[]):
   const { key, kind, link, vlan } = card
   const name = namesOf(card).find((each) => links.has(each)) ?? link
   const to = links.get(name) ?? (kind === 'bridge' ? { kind, bridge: link } : { kind: 'user' })
-  if (to['kind'] === 'bridge') return { vlan: name === link ? vlan : undefined, trunks: card.trunks, ...to }
+  const rules = card.firewall === 'unknown' ? undefined : card.firewall
+  const leaveRules = (why: string): number => left.push({ key: `${key}.firewall`, why })
+  if (card.firewall === 'unknown')
+    leaveRules('its rules are in /etc/pve/firewall/ID.fw: put that file beside this one')
+  if (to['kind'] === 'bridge')
+    return { vlan: name === link ? vlan : undefined, trunks: card.trunks, ...rules, ...to }
+  if (to['kind'] === 'lan') return { ...rules, ...to }
+  if (rules?.['rules'] !== undefined && to['kind'] !== 'none')
+    leaveRules('ITS RULES: only a NIC on a bridge or the LAN has rules of its own')
   if (kind === undefined && !links.has(name))
     left.push({ key, why: `its network "${link}": the NIC is behind NAT, unless --map names another` })
   return to

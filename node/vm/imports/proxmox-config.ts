@@ -12,7 +12,6 @@ const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
     /^(ci[a-z]+|sshkeys|ipconfig\d+|nameserver|searchdomain)$/,
     'the guest keeps what it has written to its disk',
   ],
-  [/\.firewall$/, 'no firewall filters a NIC on a bridge; a network has rules'],
   [/\.(serial|wwn)$/, 'the disk gets another name in /dev/disk/by-id'],
   [/\.iothread$/, 'in an I/O thread QEMU can lose an interrupt when the guest is paused'],
   [/\.(aio|cache|discard|queues|ssd)$/, 'Godwit chooses it'],
@@ -82,7 +81,7 @@ export class Settings {
     for (const [name, value] of this.#values) {
       const key = prefix + name
       this.#parts.get(name)?.leaveRest(vm, `${key}.`)
-      if (this.#taken.has(name) || (value === '0' && /^(balloon|firewall|numa|swap)$/.test(name))) continue
+      if (this.#taken.has(name) || (value === '0' && /^(balloon|numa|swap)$/.test(name))) continue
       vm.leave(key, REASONS.find(([pattern]) => pattern.test(key))?.[1] ?? NO_SUCH_SETTING)
     }
   }

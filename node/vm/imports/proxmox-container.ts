@@ -75,5 +75,6 @@ function addCard(vm: ForeignVm, key: string, config: Settings): void {
     mac: card.take('hwaddr'),
     vlan: numberIn(`${key}.tag`, card.take('tag')),
     trunks: card.take('trunks'),
+    firewall: card.isOn('firewall') ? 'unknown' : undefined,
   })
 }

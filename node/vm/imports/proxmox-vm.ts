@@ -147,5 +147,6 @@ function addCard(vm: ForeignVm, key: string, card: Settings): void {
     link: bridge ?? 'user',
     kind: bridge ? 'bridge' : 'user',
     model: vm.modelFor(key, model),
+    firewall: card.isOn('firewall') ? 'unknown' : undefined,
   })
 }

@@ -72,14 +72,15 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
   {
     name: 'vm import',
     group: 'Move',
-    summary: 'Create a VM from a Proxmox backup, a libvirt domain, an OVA, or a folder of vm export',
+    summary:
+      'Create a VM from a Proxmox backup, a libvirt domain, an OVA, or a folder of VMware or vm export',
     about:
       'Its disks become the images NAME-disk0 and so on. A VM of another program keeps its MAC addresses and stays off, and the command lists ' +
       'what was left behind. A folder under another name is a copy, without the fixed addresses, forwarded ports and dependencies of the spec.',
     arguments: [
       {
         name: 'source',
-        summary: `file, - for standard input, or a folder with a ${SPEC_FILE}`,
+        summary: `file, - for standard input, or a folder with a ${SPEC_FILE} or a .vmx file`,
         file: 'read',
       },
       { name: 'name', summary: 'of the new VM; that of the source by default', optional: true },
@@ -100,7 +101,7 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
       },
       {
         flags: '--disks <folder>',
-        summary: 'where the files of a domain or a Proxmox configuration are, if not beside it',
+        summary: 'where the files of a domain or a configuration are, if not beside it',
         repeat: true,
         file: 'read',
       },
@@ -116,6 +117,7 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
     examples: [
       ['vm import - --map-bridge vmbr0=br0 < vzdump-qemu-101.vma.zst', 'from Proxmox, onto another bridge'],
       ['vm import web.xml --disks /var/lib/libvirt/images', 'from libvirt'],
+      ['vm import ./datastore1/web --map "VM Network=lan"', 'from ESXi, onto the LAN'],
       ['vm import router.ova --dry-run', 'what it would become'],
       ['vm import ./web', 'under its own name'],
       ['vm import ./web web-2', 'beside the original'],
@@ -241,8 +243,12 @@ async function writeFiles(
 async function importVm(session: Session): Promise<number> {
   const typed = resolve(session.io.cwd, session.word('source'))
   const folder = basename(typed) === SPEC_FILE ? dirname(typed) : typed
-  if (session.word('source') === '-' || !(await onFile(folder, () => stat(folder))).isDirectory())
-    return (await import('../../imports/vm-import.ts')).importForeign(session, session.word('source'))
+  const isFolder = session.word('source') !== '-' && (await onFile(folder, () => stat(folder))).isDirectory()
+  const foreign = isFolder
+    ? await (await import('../../imports/vmx-folder.ts')).vmxIn(folder)
+    : session.word('source')
+  if (foreign !== undefined)
+    return (await import('../../imports/vm-import.ts')).importForeign(session, foreign)
   for (const flag of ['map', 'mapBridge', 'disks', 'cpus', 'memory', 'project'])
     if (session.text(flag) ?? session.list(flag)[0])
       usage(`no flag changes the VM of a folder: edit its ${SPEC_FILE}`)
