@@ -20,6 +20,8 @@ const NARROWER_HINTS: Readonly<Record<string, string>> = {
     'a folder of this host, such as /mnt/nas/godwit, or a repository that it already uses',
   'site protect at': 'the time of day of the backups, such as 02:30, by the clock of this host',
   'site protect drill': "how often each VM's newest backup is started as a test, such as 1w",
+  file: '-, for the text that the page sends',
+  'user-data': '-, for the text that the page sends',
   env: 'NAME=value, which every peer may read',
 }
 

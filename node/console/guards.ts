@@ -40,6 +40,8 @@ export function parseRunRequest(text: string): RunRequest | undefined {
 /** The values that the console may give, where a command accepts more. */
 const GUARDS: Readonly<Record<string, (text: string) => boolean>> = {
   'ssh-key': (text) => /\sAAAA/.test(text),
+  file: (text) => text === '-',
+  'user-data': (text) => text === '-',
   env: (text) => text.indexOf('=') > 0,
   path: (text) =>
     /^(-$|(https?|docker):\/\/)/.test(text) ||

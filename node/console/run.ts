@@ -4,6 +4,8 @@
  *
  *   check the orders ─▶ run each command ⇄ wait for an answer ─▶ exit
  */
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import type { WebSocket } from 'ws'
 import { envelopeOf, INTERRUPTED, printError } from '../cli/failures.ts'
 import type { Terminal } from '../cli/guest/terminal.ts'
@@ -137,6 +139,10 @@ export class Run {
     const { purpose, uploadBytes } = this.#request
     const hungUp = this.#hungUp.promise
     const isForPerson = purpose !== 'check'
+    const input =
+      uploadBytes === undefined
+        ? undefined
+        : uploadFrom(socket, uploadBytes, (receivedBytes) => this.#update({ receivedBytes }))
     const given = Object.entries(INHERITED).map(([option, name]) => [
       name,
       session.text(option) ?? session.io.env[name],
@@ -148,11 +154,10 @@ export class Run {
         text.endsWith(PROMPT) ? this.#update({ question: text.slice(0, -PROMPT.length) }) : this.#print(text),
       bytes: (_, bytes) => this.#print(Buffer.from(bytes).toString()),
       download: (name, content) => this.download.offer(name, content),
-      readAll: () => Promise.resolve(new Uint8Array()),
+      readAll: async (bytesMax) =>
+        input && input.bytes > bytesMax ? undefined : buffer(input?.parts ?? Readable.from([])),
       readLine: () => this.#readAnswer(),
-      ...(uploadBytes !== undefined && {
-        input: uploadFrom(socket, uploadBytes, (receivedBytes) => this.#update({ receivedBytes })),
-      }),
+      ...(input && { input }),
       namesNoFiles: true,
       stdinTty: true,
       stdoutTty: isForPerson,

@@ -12,9 +12,9 @@ export type Action = {
 }
 
 const PLACEMENT = 'require prefer apart together other-sites'
-const MACHINE = `memory cpus disk-size nic forward volume pool project autostart deletion-lock health device tag service ${PLACEMENT}`
+const MACHINE = `memory cpus disk-size nic forward volume pool project autostart deletion-lock health device folder tag service ${PLACEMENT}`
 const QEMU = 'cdrom bus os tpm secure-boot boot watchdog cpu-model'
-const CONTAINER = 'env entrypoint user workdir isolation'
+const CONTAINER = 'env entrypoint user workdir isolation reserve-memory reserve-cpus cap-add'
 const RULE = 'every keep replica rpo remote-rpo off replicas standby none'
 
 export const ACTIONS = {
@@ -25,12 +25,16 @@ export const ACTIONS = {
   run: { needs: 'vm.create', flags: `image site host start ${MACHINE} ${CONTAINER}` },
   'vm set': {
     needs: 'vm.set',
-    flags: `${MACHINE} ${QEMU} ${CONTAINER} image add-disk remove-disk remove-nic remove-volume eject unset-env policy now if-digest`,
+    flags: `${MACHINE} ${QEMU} ${CONTAINER} image add-disk remove-disk remove-nic remove-volume eject unset-env policy ssh-key user-data now if-digest`,
   },
+  'vm rule add': { needs: 'vm.set', flags: 'from to port protocol at nic' },
+  'vm rule remove': { needs: 'vm.set', flags: 'nic' },
+  'vm rule default': { needs: 'vm.set', flags: 'nic' },
+  apply: { needs: 'vm.create', flags: 'file pull prune dry-run' },
   'vm rename': { needs: 'vm.set' },
-  'vm start': { needs: 'vm.start' },
+  'vm start': { needs: 'vm.start', flags: 'boot' },
   'vm stop': { needs: 'vm.stop', flags: 'kill' },
-  'vm restart': { needs: 'vm.restart', flags: 'kill' },
+  'vm restart': { needs: 'vm.restart', flags: 'kill boot' },
   'vm pause': { needs: 'vm.pause' },
   'vm resume': { needs: 'vm.resume' },
   'vm copy': { needs: 'vm.copy', flags: 'point start' },
@@ -41,6 +45,7 @@ export const ACTIONS = {
   'vm console': { needs: 'vm.console', flags: 'take vnc' },
   'vm protect': { needs: 'vm.protect', flags: `${RULE} failover default inherit detach` },
   'vm snapshot create': { needs: 'vm.snapshot', flags: 'description memory' },
+  'vm snapshot restore': { needs: 'vm.restore' },
   'vm snapshot delete': { needs: 'vm.snapshot.delete' },
   'vm restore': { needs: 'vm.restore', flags: 'point as' },
   'vm files': { needs: 'vm.files', flags: 'point from' },

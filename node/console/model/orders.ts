@@ -40,7 +40,7 @@ export type Order = {
 }
 
 /** The lists that their command empties if the flag has an empty text. The value `false` stands for that text. */
-const EMPTIED: ReadonlySet<string> = new Set(['device', 'service', 'tag'])
+const EMPTIED: ReadonlySet<string> = new Set(['cap-add', 'device', 'folder', 'service', 'tag'])
 
 /** Returns the texts of a field's value, without those that are blank. */
 export const textsOf = (value: Value | undefined): string[] =>

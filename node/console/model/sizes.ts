@@ -13,6 +13,8 @@ export function sizeText(
   { spec, vm }: Pick<Answer<'vm.show'>, 'spec' | 'vm'>,
   waiting: readonly string[] | undefined,
 ): string {
+  const limit = key === 'cpus' ? spec.cpuLimit : spec.memoryLimit
+  if (limit !== undefined) return limit === 'none' ? 'no limit' : String(limit)
   const next = FORMATS[key](spec[key])
   const reported = FORMATS[key]((vm.runsWith ?? spec)[key])
   if (vm.state === 'stopped' || waiting?.includes(key) === false) return next

@@ -8,6 +8,7 @@ import { backupOwners, useRepositories } from '../state/backups.ts'
 import { mesh, type Vm } from '../state/mesh.ts'
 import { vmTone, worstFirst } from '../state/tones.ts'
 import { CreateButton } from './create.tsx'
+import { ActionButton } from '../parts/actions.tsx'
 
 export const VmsPage = () => (
   <>
@@ -15,6 +16,15 @@ export const VmsPage = () => (
       title="VMs and containers"
       above={`${mesh().vms.length} at ${many(mesh().sites.length, 'site')}`}
     >
+      <ActionButton
+        label="Apply a Compose file"
+        command="apply"
+        about="The file needs a name, and its variables in its own text, because the console reads no file beside it."
+        input="Compose file"
+        values={{ file: '-' }}
+        fields="dry-run pull prune"
+        keepsOutput
+      />
       <CreateButton />
     </Heading>
     <VmTable title="All VMs" vms={worstFirst(mesh().vms, vmTone)} />

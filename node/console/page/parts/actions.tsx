@@ -16,6 +16,8 @@ export type Offer = Order & {
   readonly about?: ComponentChildren
   /** The fields of the dialog, as `Fields` takes them. */
   readonly fields?: string
+  /** The label of a text that the operator pastes, and that the command reads as its standard input. */
+  readonly input?: string
   /** Tiles above the fields, which fill in the usual values. */
   readonly picks?: FunctionComponent<FormProps>
   /** The settings that are in force. The fields begin with them, and only changes go into the command. */

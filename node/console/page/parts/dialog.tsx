@@ -47,6 +47,7 @@ export function ActionDialog({ offer }: { offer: Offer }) {
   const first = { ...current, ...offer.values }
   const [values, setValues] = useState<Values>(first)
   const [run, setRun] = useState<Run>()
+  const [input, setInput] = useState('')
   const changed = changedValues(values, current)
   const order = { command, values: offer.complete?.(changed) ?? changed, basis: offer.basis }
   const shown = Object.fromEntries(namesIn(fields).map((name) => [name, changed[name]]))
@@ -54,7 +55,8 @@ export function ActionDialog({ offer }: { offer: Offer }) {
   const isComplete = form.fields.every(
     ({ isRequired, name }) => !isRequired || textsOf(order.values[name]).length > 0,
   )
-  const isChecked = form.hasDryRun && run === undefined && isComplete && (isEdited || hasPreview)
+  const isChecked =
+    form.hasDryRun && !offer.input && run === undefined && isComplete && (isEdited || hasPreview)
   const dry = useDryRun(isChecked && order, hasPreview ? 'preview' : 'check')
   const checked = dry && (hasPreview ? undefined : readCheck(dry, shown))
   const exit = run?.state.value.exit
@@ -71,7 +73,7 @@ export function ActionDialog({ offer }: { offer: Offer }) {
   }
 
   const submit = async (): Promise<void> => {
-    const started = startTask([order])
+    const started = startTask([order], offer.input ? new File([input], '') : undefined)
     setRun(started)
     const end = await started.ended
     if (end.exit !== 0 || opened.value !== offer) return
@@ -102,6 +104,23 @@ export function ActionDialog({ offer }: { offer: Offer }) {
           <h2 class="big">{title}</h2>
           <div class="soft stack">{offer.about ?? `${form.summary}.`}</div>
         </div>
+        {offer.input && (
+          <label class="field">
+            {offer.input}
+            <textarea
+              class="input"
+              rows={12}
+              required
+              spellcheck={false}
+              disabled={exit === null}
+              value={input}
+              onInput={({ currentTarget }) => {
+                setInput(currentTarget.value)
+                setRun(undefined)
+              }}
+            />
+          </label>
+        )}
         {fields !== '' && (
           <fieldset class="stack" disabled={exit === null}>
             {offer.picks && <offer.picks command={command} values={values} onChange={edit} />}

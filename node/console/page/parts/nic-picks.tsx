@@ -5,13 +5,14 @@ import { Pick } from './choices.tsx'
 import type { FormProps } from './fields.tsx'
 
 export function NicPicks({ onChange, values }: FormProps) {
-  const bridges = useRead('host.abilities', {}, SELDOM_MS).value?.abilities?.bridges ?? []
+  const { bridges = [], lan } = useRead('host.abilities', {}, SELDOM_MS).value?.abilities ?? {}
   const networks = useRead('network.list', {}, SELDOM_MS).value ?? []
   const options = [
     { nic: 'user', title: 'Behind its host', text: 'forwarded ports only' },
+    ...(lan && !lan.lacks ? [{ nic: 'host=lan', title: 'On the LAN', text: 'of any wired host' }] : []),
     ...bridges.map((name) => ({
       nic: `bridge=${name}`,
-      title: 'On the LAN',
+      title: 'On a bridge',
       text: `bridge ${name}`,
     })),
     ...networks.map(({ name }) => ({

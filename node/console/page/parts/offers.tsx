@@ -25,6 +25,12 @@ export function powerOffers(vms: readonly Vm[]): (Offer | false)[] {
     some('paused') && { label: 'Resume', command: 'vm resume', ...named },
     mayBeOn && { label: 'Shut down', command: 'vm stop', ...named },
     some('running', 'stopping') && { label: 'Restart', command: 'vm restart', fields: 'kill', ...named },
+    vms.length === 1 && {
+      label: 'Boot once from…',
+      command: some('running') ? 'vm restart' : 'vm start',
+      fields: 'boot',
+      ...forVms(vms, { boot: 'cdrom' }),
+    },
     some('running') && { label: 'Pause', command: 'vm pause', ...named },
     mayBeOn && {
       label: 'Power off',

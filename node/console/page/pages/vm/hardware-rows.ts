@@ -60,17 +60,17 @@ export const useGuestFacts = (shown: Shown | undefined): Reading<Answer<'vm.addr
   )
 
 export function hardwareOf(shown: Shown, waiting: readonly string[] | undefined): Row[] {
-  const { cpus, memoryMiB, nics } = shown.spec
+  const { cpuLimit, cpus, memoryLimit, memoryMiB, nics } = shown.spec
   return [
     {
       part: 'CPUs',
       text: sizeText('cpus', shown, waiting),
-      changes: [edit({ cpus: `${cpus}` }, { isHot: true })],
+      changes: [edit({ cpus: `${cpuLimit ?? cpus}` }, { isHot: true })],
     },
     {
       part: 'Memory',
       text: sizeText('memoryMiB', shown, waiting),
-      changes: [edit({ memory: exactSize(memoryMiB) }, { isHot: true })],
+      changes: [edit({ memory: memoryLimit ?? exactSize(memoryMiB) }, { isHot: true })],
     },
     ...disksOf(shown).map((row) => ({ ...row, key: 'disks' })),
     ...nics.map((nic, at) => ({
@@ -78,6 +78,7 @@ export function hardwareOf(shown: Shown, waiting: readonly string[] | undefined)
       key: 'nics',
       text: nicText({ ...nic, forwards: undefined })
         .replace(/^user/, 'behind its host')
+        .replace(/^host=lan/, 'on the LAN')
         .replaceAll('=', ' ')
         .replaceAll(',', ', '),
       changes: [
@@ -169,8 +170,10 @@ export function additionsTo(shown: Shown): Change[] {
 export function optionsOf(shown: Shown): Row[] {
   const {
     autostart,
+    container,
     devices = [],
     health,
+    mounts = [],
     placement,
     policy,
     pool = 'default',
@@ -194,11 +197,24 @@ export function optionsOf(shown: Shown): Row[] {
     row('Its host must meet', require, listEdit('require', require)),
     row('Moves', [policy === 'pinned' ? 'refused' : 'allowed'], edit({ policy })),
     row('Pool', [pool], edit({ pool })),
-    names('USB and PCI devices', 'device', devices),
+    names('Devices', 'device', [...devices, ...(container?.devices ?? [])]),
+    names('Folders of its host', 'folder', (container?.mounts ?? mounts).flatMap(folderText)),
     names('Network tags', 'tag', tags),
     names('Services', 'service', services),
   ]
 }
+
+type Mount = Partial<Record<'folder' | 'path' | 'subpath', string | undefined>> & {
+  readOnly?: boolean | undefined
+}
+
+/** Writes the mount of a host's folder as --folder takes it. */
+const folderText = ({ folder, path, readOnly, subpath }: Mount): string[] =>
+  folder === undefined
+    ? []
+    : [[subpath ? `${folder}/${subpath}` : folder, path, readOnly && 'ro'].filter(Boolean).join(':')]
+
+const userData = (input: string): Change => ({ label: 'Replace', input, values: { 'user-data': '-' } })
 
 function qemuOptions({ spec }: Shown): Row[] {
   const {
@@ -224,14 +240,44 @@ function qemuOptions({ spec }: Shown): Row[] {
       text: os === 'windows' ? 'Windows' : 'Linux or other',
       changes: [edit({ os })],
     },
+    {
+      part: 'User data',
+      key: 'cloudInit',
+      text: spec.cloudInit ? 'kept by its host' : 'none',
+      changes: [
+        { label: 'SSH keys', fields: 'ssh-key' },
+        userData('User data, with which cloud-init runs again'),
+      ],
+    },
   ]
 }
 
-function containerOptions({ spec: { container, disks, runtime } }: Shown): Row[] {
+function containerOptions({ spec }: Shown): Row[] {
+  const { container, disks, reserve, runtime } = spec
   if (runtime !== 'container') return []
   const names = Object.keys(container?.env ?? {}).join(', ')
   return [
     { part: 'Image', text: disks[0]?.image ?? '', changes: [{ label: 'Update', fields: 'image' }] },
     { part: 'Variables', text: names || 'none', changes: [{ label: 'Edit', fields: 'env unset-env' }] },
+    {
+      part: 'Private variables',
+      text: spec.cloudInit ? 'kept by its host' : 'none',
+      changes: [userData('Lines of NAME=value')],
+    },
+    {
+      part: 'Kept free for it',
+      text: reserve ? `${size(reserve.memoryMiB * MIB)}, ${reserve.cpus} CPUs` : 'all of its limits',
+      changes: [
+        edit({
+          'reserve-memory': exactSize((reserve ?? spec).memoryMiB),
+          'reserve-cpus': `${(reserve ?? spec).cpus}`,
+        }),
+      ],
+    },
+    {
+      part: 'Further capabilities',
+      text: container?.addCapabilities?.join(', ') || 'none',
+      changes: [listEdit('cap-add', container?.addCapabilities ?? [], false)],
+    },
   ]
 }

@@ -15,6 +15,7 @@ import {
   type Shown,
   useGuestFacts,
 } from './hardware-rows.ts'
+import { Firewalls } from './firewall.tsx'
 
 export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
   const atNextStart = useGuestFacts(shown).value?.atNextStart
@@ -81,6 +82,7 @@ export function HardwareTab({ shown, vm }: { vm: Vm; shown: Shown }) {
         </Card>
         <Card title="Options">{tableOf(optionsOf(shown), 'Option')}</Card>
       </div>
+      <Firewalls shown={shown} vm={vm} />
     </>
   )
 }
