@@ -31,7 +31,7 @@ echo box >"$root/etc/hostname"
 printf '127.0.0.1 localhost\n::1 localhost\n' >"$root/etc/hosts"
 
 cp -r --no-preserve=mode "$files/." "$root"
-ln -s ../box-setup.service "$root/etc/systemd/system/multi-user.target.wants/"
+ln -s ../box-bridge.service ../box-setup.service "$root/etc/systemd/system/multi-user.target.wants/"
 # With this file, each update of GRUB's packages also updates the boot loaders for UEFI and BIOS on the disk.
 touch "$root/etc/grub.d/enable_cloud"
 
