@@ -3,11 +3,9 @@
  * surviving mesh, and then from the repository alone. Each new host takes the old one's address in the LAN. All
  * peers and commands run from the Debian package.
  */
-import { execFileSync } from 'node:child_process'
 import { globSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { makeDebianPackage } from '../../../node/packaging/debian.ts'
 import type { Answer } from '../../../node/rpc/operations.ts'
 import { importGuest } from '../../e2e/guests.ts'
 import { killGuests, must, type Ran, until } from '../../e2e/support.ts'
@@ -16,6 +14,7 @@ import { serverImage } from '../../guest/server-image.ts'
 import { busyboxImage } from '../../lab/container-images.ts'
 import { useOwnGroups } from '../../lab/control-groups.ts'
 import { openSites, type Sites } from '../../lab/sites.ts'
+import { usePackage } from '../../lab/packaged.ts'
 
 const STEP_MS = 40 * 60_000
 /** An emulated Debian has taken nine minutes to boot on a busy machine. */
@@ -155,10 +154,7 @@ test.before(async (t) => {
   useOwnGroups()
   const hosts = { harbour: ['quay', 'heron', 'crane', 'plover'], hill: [] }
   sites = await openSites({ hosts, rateMbit: 1_000, forms: false })
-  execFileSync('dpkg', ['--extract', makeDebianPackage('x64', path(), ['-Znone']), path('package')])
-  const installed = path('package/usr/lib/godwit')
-  for (const peer of sites.mesh.peers)
-    Object.assign(peer, { launcher: join(installed, 'node/godwit.js'), node: join(installed, 'bin/node') })
+  usePackage(sites.mesh)
   await sites.mesh.form(sites.peer('tower'), sites.peer('quay'))
 })
 test.afterEach.always(async (t) => {
