@@ -1,7 +1,7 @@
 hosts: [quay]
 guest: none
-config: { quay: { bridges: [br0] } }
 before: |
+  lab registry
   mkdir -p /var/lib/libvirt/images
   lab qcow2 /var/lib/libvirt/images/mail.qcow2
   qemu-img convert -O raw /var/lib/libvirt/images/mail.qcow2 disk.raw
