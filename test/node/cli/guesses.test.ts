@@ -36,7 +36,7 @@ const GUESSES = {
   'ssh web': 'vm ssh',
   'shell web': 'vm ssh',
   'vm create web --sshkeys a.pub': '--ssh-key',
-  'vm set web --raw-user-data a': 'vm create --raw-user-data',
+  'vm set web --raw-user-data a': '--user-data or vm create --raw-user-data',
   'vm set web --disk 5G': '--add-disk or --disk-size',
   'vm set web --scsi1 local:5': '--add-disk',
   'vm create web --add-disk 5G': 'vm set --add-disk',

@@ -1,11 +1,11 @@
 /** Stacks, limits and what hosts offer, through the command line of simulated peers. test/drills/homelab/ has real guests. */
 import test, { type ExecutionContext } from 'ava'
-import { Cluster } from '../../../simulator/cluster.ts'
-import { simGuestImage } from '../../../simulator/guest.ts'
-import { realKeys } from '../../../simulator/peer-keys.ts'
-import { Terminals } from '../../../simulator/terminals.ts'
-import { World } from '../../../simulator/world.ts'
-import { ABILITIES } from '../../pairs/simulated.ts'
+import { Cluster } from '../../simulator/cluster.ts'
+import { simGuestImage } from '../../simulator/guest.ts'
+import { realKeys } from '../../simulator/peer-keys.ts'
+import { Terminals } from '../../simulator/terminals.ts'
+import { World } from '../../simulator/world.ts'
+import { ABILITIES } from '../pairs/simulated.ts'
 
 type Type = (line: string, document?: object) => Promise<string>
 

@@ -12,11 +12,11 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { openSource } from '../../../node/cli/imports/recognition.ts'
-import { vmxIn } from '../../../node/cli/imports/vmx-folder.ts'
-import { WorkFiles } from '../../../node/cli/imports/work-files.ts'
-import { specFor } from '../../../node/vm/imports/foreign-vm.ts'
-import { ByteStream } from '../../../storage/files/import/byte-stream.ts'
+import { openSource } from '../../../../node/cli/imports/recognition.ts'
+import { vmxIn } from '../../../../node/cli/imports/vmx-folder.ts'
+import { WorkFiles } from '../../../../node/cli/imports/work-files.ts'
+import { specFor } from '../../../../node/vm/imports/foreign-vm.ts'
+import { ByteStream } from '../../../../storage/files/import/byte-stream.ts'
 
 const VMX = `.encoding = "UTF-8"
 config.version = "8"
