@@ -15,7 +15,7 @@ type Budget = {
 }
 
 const IDLE_PEER: Budget = {
-  kiB: { own: 7_350, packages: 5_830 },
+  kiB: { own: 7_470, packages: 5_830 },
   forbidden: [
     /^node\/features\/[^/]+\/feature\.ts/,
     /^node\/(console|packaging)\//,
@@ -25,7 +25,7 @@ const IDLE_PEER: Budget = {
 }
 
 const VM_LIST: Budget = {
-  kiB: { own: 1_220, packages: 200 },
+  kiB: { own: 1_240, packages: 200 },
   forbidden: [
     ...IDLE_PEER.forbidden,
     /^node\/(parts|state)\//,

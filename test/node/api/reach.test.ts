@@ -95,6 +95,7 @@ const WAYS_IN: readonly (readonly [Method, object])[] = [
   ['vm.forward', { port: 22 }],
   ['vm.logs', {}],
   ['vm.seal', { envelope: '1:aa:default:a', secrets: [], dryRun: true }],
+  ['vm.set-user-data', { userData: '' }],
   ['vm.rehearse', { to: 'auto', checks: ['true'] }],
   ['vm.forecast', { to: 'bb' }],
   ['peer.bundle', { name: 'aa-1', profileMs: 0 }],

@@ -17,6 +17,9 @@ import { GUEST_WINDOW_BYTES } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { guest, TICKET } from './guest-host.ts'
 import { fakeIo, jobView, refusing, served, type } from './support.ts'
+import { readDocuments } from '../../../node/cli/files/documents.ts'
+import { STACK } from '../../../node/cli/stacks/stack.ts'
+import type { Io } from '../../../node/cli/invocation.ts'
 
 async function open(t: ExecutionContext, replies: object = { 'job.show': { ...jobView, state: 'done' } }) {
   const peer = await served(replies)
@@ -141,7 +144,10 @@ test('no field names a file or a variable of this machine, and no read changes a
       await refuses(command, { ...required, [name]: name === 'backup' ? basename(file) : file })
     }
   }
-  t.deepEqual(new Set(tried), new Set(['ssh-key', 'from', 'to', 'place', 'path', 'backup']))
+  t.deepEqual(
+    new Set(tried),
+    new Set(['ssh-key', 'user-data', 'file', 'from', 'to', 'place', 'path', 'backup']),
+  )
   await refuses('site protect', { backup: 's3://theirs/loot' })
   for (const source of [
     'disk.raw',
@@ -255,4 +261,21 @@ test('the browser downloads a file once, a folder as an archive, and nothing tha
   const failure = { code: 'FILES_UNREADABLE', why: 'a damaged block' } as const
   t.deepEqual(await download({ failure }), { exit: 1, file: undefined })
   t.deepEqual(await download({ content: large, failure }), { exit: 1, file: { isBroken: true } })
+})
+
+test('a pasted file is only a Compose file, and gets no variable of this machine', async (t) => {
+  const pasted = async (text: string, namesNoFiles?: true): Promise<string> => {
+    const io = {
+      cwd: '/',
+      env: { OWN: 'secret' },
+      namesNoFiles,
+      readAll: () => Promise.resolve(Buffer.from(text)),
+    } as unknown as Io
+    const [source] = await readDocuments(io, ['-'])
+    return source ? STACK.read(source, io).name : ''
+  }
+  const compose = 'name: a${OWN}\nservices: { web: { image: web } }'
+  t.is(await pasted(compose), 'asecret')
+  t.is(await pasted(compose, true), 'a')
+  await t.throwsAsync(pasted('vm: web\nuserDataFile: /etc/hostname', true), { message: /only Compose files/ })
 })
