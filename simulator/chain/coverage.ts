@@ -30,6 +30,7 @@ export const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
       'signature.present',
     ] satisfies Method[],
   'A VM with it has no guest, which the rule `runs barred` checks.': ['spec.barred'],
+  'Only the driver of QEMU writes it, into its own record of a guest.': ['spec.bootedFrom'],
   'It is for a driver program, which is a real process.': ['spec.settings'],
 }
 
