@@ -115,7 +115,7 @@ test('a container has its limits under control groups v2', async (t) => {
   await host.godwit('image import busybox oci-archive:/mnt/busybox.tar')
   await host.godwit('network create shop --subnet 10.77.0.0/16')
   await host.godwit('run server --image busybox --memory 48MiB --nic shop --host quay -- httpd -fh /www')
-  t.is(await host.do('cat /sys/fs/cgroup/godwit-*/memory.max'), String(48 << 20))
+  t.is(await host.do('cat /sys/fs/cgroup/godwit-containers-*/godwit-*/memory.max'), String(48 << 20))
 })
 
 test("tunnels use the kernel's WireGuard, beside Docker and with the rules that doctor asks of ufw", async (t) => {

@@ -6,7 +6,7 @@ import { EmulatedHost } from '../../lab/emulated-host.ts'
 
 const test = process.getuid?.() === 0 ? ava.serial : ava.skip
 const TEST_MS = 20 * 60_000
-const GROUP = '/sys/fs/cgroup/godwit-*'
+const GROUP = '/sys/fs/cgroup/godwit-containers-*/godwit-*'
 /** Of a command that waits. */
 const SLOW = '--timeout 5m'
 

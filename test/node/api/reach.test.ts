@@ -101,6 +101,9 @@ const WAYS_IN: readonly (readonly [Method, object])[] = [
   ['peer.bundle', { name: 'aa-1', profileMs: 0 }],
 ]
 
+/** The VM is no container, and its spec has no user data. */
+const REFUSED_LATER: Partial<Record<Method, string>> = { 'vm.cp': 'USAGE', 'vm.set-user-data': 'NOT_FOUND' }
+
 function whileClosed(host: string, run: () => void): void {
   const { config } = mesh.context(host)
   Object.assign(config, { guestAccess: 'site' })
@@ -131,7 +134,7 @@ test.serial('a host that is closed to other sites lets its own site in, and no o
     t.deepEqual(reached, [])
     for (const [method, params] of WAYS_IN)
       for (const at of ['aa-1', 'aa-2'])
-        t.is(codeOf(typed(at, method, params)), method === 'vm.cp' ? 'USAGE' : 'ok', `${method} at ${at}`)
+        t.is(codeOf(typed(at, method, params)), REFUSED_LATER[method] ?? 'ok', `${method} at ${at}`)
     t.is(codeOf(typed('bb-2', 'vm.show', {})), 'ok')
     t.is(codeOf(typed('bb-2', 'vm.forecast', { to: 'aa-2' })), 'ok')
   })

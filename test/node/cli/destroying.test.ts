@@ -92,7 +92,7 @@ const HARMLESS =
   'fleet resume, fleet release, volume create, network create, network publish, network unpublish, ' +
   'network route, network join, network rule add, network rule remove, network rule default, job watch, ' +
   'project create, project set, token revoke, operator set, operator remove, signer create, ' +
-  'vm undelete, volume undelete'
+  'vm undelete, volume undelete, vm rule add, vm rule remove, vm rule default'
 
 test('every command that changes something is known to destroy something, or not to', (t) => {
   const destroying = COMMANDS.filter(({ destroys }) => destroys !== undefined)
