@@ -102,7 +102,10 @@ const WAYS_IN: readonly (readonly [Method, object])[] = [
 ]
 
 /** The VM is no container, and its spec has no user data. */
-const REFUSED_LATER: Partial<Record<Method, string>> = { 'vm.cp': 'USAGE', 'vm.set-user-data': 'NOT_FOUND' }
+const REFUSED_LATER: Partial<Record<Method, 'NOT_FOUND' | 'USAGE'>> = {
+  'vm.cp': 'USAGE',
+  'vm.set-user-data': 'NOT_FOUND',
+}
 
 function whileClosed(host: string, run: () => void): void {
   const { config } = mesh.context(host)
