@@ -337,7 +337,7 @@ secrets: { pin: { file: pin } }
   t.is(after.map((line) => line.split(':')[1]).join(), '/k,/d,/l,/b,/run/secrets/pin,')
   t.regex(
     leftBehind.map(({ why }) => why).join('\n'),
-    /time zone is at \/etc\/localtime.*\n.*no Docker to ask.*\n.*gone.yml is not here/,
+    /no Docker to ask.*\n.*time zone is at \/etc\/localtime.*\n.*gone.yml is not here/,
   )
 })
 
