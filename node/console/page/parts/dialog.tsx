@@ -109,6 +109,7 @@ export function ActionDialog({ offer }: { offer: Offer }) {
             {offer.input}
             <textarea
               class="input"
+              name="input"
               rows={12}
               required
               spellcheck={false}
