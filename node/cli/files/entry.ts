@@ -10,7 +10,7 @@ export type Entry = {
   action: 'create' | 'update' | 'none' | 'unreachable' | 'failed'
   readonly differences: readonly Difference[]
   readonly notes: readonly string[]
-  /** For a stack, the keys of its Compose file without which a service behaves differently. */
+  /** The keys of a stack's Compose file that are not carried over, although they change how a service behaves. */
   readonly leftOut?: readonly { readonly key: string; readonly why: string }[]
   error: ErrorEnvelope | null
   /** A digest of the live state of all documents together, for --check-index. */

@@ -110,7 +110,7 @@ async function layerAt(path: string): Promise<Layer> {
   return { ...descriptor, path, files, allocatedBytes }
 }
 
-/** It refuses a sparse file without a capacity, in which QEMU would look for the names of further files. */
+/** Returns whether a file is a sparse VMDK. One without a capacity is refused, because QEMU would open the files that it names. */
 function isSparse(path: string, head: Buffer): boolean {
   if (head.toString('latin1', 0, SPARSE_MAGIC.length) !== SPARSE_MAGIC) return false
   return (

@@ -20,7 +20,7 @@ export type Found = {
   readonly isUnread?: boolean
 }
 
-/** As in Docker, a registry on the peer's own machine needs no HTTPS. */
+/** Matches an image of a registry on the peer's own machine. Such a registry needs no HTTPS, as in Docker. */
 const LOOPBACK = /^(localhost|127(\.\d+){3})(:\d+)?\//
 
 /** Returns the name in the mesh for a service's `image`. */

@@ -158,7 +158,7 @@ async function compared(
   return {
     ...member,
     changes: patchOf(before, next),
-    // Without their slots, the disks are matched as those of a file are.
+    // The undo leaves out the slots, so that the peer matches its disks as it matches those of a file.
     undo: {
       ...restored,
       ...(keys.includes('disks') && { disks: before.disks.map(({ slot: _slot, ...disk }) => disk) }),

@@ -74,7 +74,7 @@ async function bringUp(rollout: Rollout, begun: Begun[]): Promise<void> {
     if (isReplaced) begun.push({ member, name, runs: await runsOf(session, name), userData })
     if (live !== undefined) await change(rollout, member, name)
     if (pending.length > 0 || live?.spec.barred === BEING_FILLED) await fill(session, name, pending)
-    // As in Docker, a job runs again with each update of its stack.
+    // A job runs again with each update of its stack, as it does in Docker.
     const isDue =
       isReplaced || (live !== undefined && isDown(live)) || (isUpdate && spec.readyWhen === 'done')
     if (!isDue || session.values['start'] === false) continue

@@ -227,7 +227,7 @@ async function membersOf(
       refuse('exists, and belongs to no stack of this name; --overwrite takes a container over')
     if (live && live.spec.project !== spec.project)
       refuse(`is in another project: godwit vm set ${spec.name} --project ${project}`)
-    // It is read again, because a fetch changes the names under which the peer shows its images.
+    // The container is read again, because a fetch changes the names under which the peer shows its images.
     const fresh = live && (await session.get('vm.show', { name: live.vm.id }, ANSWER_MS))
     members.push(await memberOf(around, vm, spec, fresh))
   }

@@ -40,7 +40,7 @@ const recordSchema = z.object({
   cgroup: z.string(),
   /** For a container, the folders of the cgroups that hold the container's own processes. */
   groups: z.array(z.string()).optional(),
-  /** For a container, the devices of the host that it shares. */
+  /** The devices of the host that a container shares with other containers. */
   sharedDevices: z.array(z.object({ name: z.string(), path: z.string(), number: z.number() })).optional(),
   /** Whether the container counts as stopped, and only has its disks mounted for `vm cp`. */
   isIdle: z.boolean().optional(),

@@ -99,7 +99,7 @@ export type HypervisorOptions = {
   readonly devices?: NamedDevices
   /** The host's folders that VMs may mount, by name. */
   readonly folders?: Readonly<Record<string, string>>
-  /** Without it no guest can be on the LAN, or have rules for its NICs. */
+  /** The host's LAN and bridge ports. A hypervisor without them puts no guest on the LAN, and filters no NIC. */
   readonly links?: Links
   /** Returns whether a read of this base would fail again, because data of its image has not been downloaded. */
   readonly lacksData?: (base: string) => boolean

@@ -135,11 +135,11 @@ function dependenciesOf(service: Value): { key: string; until: State; isOptional
 
 /** The order of a Compose file's services. */
 export type Order = {
-  /** For each VM, the VMs that start before it. */
+  /** Maps each VM to the VMs that start before it. */
   readonly needs: ReadonlyMap<Stack, Set<Stack>>
-  /** For each VM that others need more of than its start, the value of `readyWhen`. */
+  /** Maps a VM to its `readyWhen`, if other VMs wait for more than its start. */
   readonly readyWhen: Map<Stack, State>
-  /** For each service, the value of `after` among the containers of its VM. */
+  /** Maps each service to its `after`, which lists the containers of the same VM that it waits for. */
   readonly after: Map<string, Keys[]>
 }
 

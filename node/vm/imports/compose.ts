@@ -70,12 +70,12 @@ const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
   [/\.(pid|ipc|userns_mode|cgroup|runtime)$/, NO_MORE_RIGHTS],
 ]
 
-/** One VM of a Compose file. */
+/** The VM that one or more services of a Compose file become. */
 export type ComposedVm = {
   /** The keys of its services, with that of the main container first. */
   readonly services: readonly string[]
   readonly spec: Keys
-  /** In a stack, the values for its user data. */
+  /** The values that go into the VM's user data. Only the VMs of a stack have any. */
   readonly hidden: readonly PrivateValue[]
   /** The local files and folders that are copied into it before its first start. */
   readonly fills: readonly Fill[]
@@ -430,7 +430,7 @@ function aliasesOf({ project, services }: Whole, [key, service]: Service): strin
   for (const name of all)
     if (!spellingsOf(nameFor(name)).includes(name.toLowerCase()))
       project.leave(service, `the name ${name}: others find it as ${nameFor(name)}`)
-  // In Docker, other containers also find a service under its host name.
+  // The host name counts as a name of the service, because Docker lets other containers resolve it.
   const hostname = service
     .at('hostname')
     .texts()
